@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { cleanedUp } from '../src/lab/interruption.ts';
+import { withCleanUp } from '../src/lab/interruption.ts';
 import {
   type EncodedSample,
   encodeSample,
@@ -96,7 +96,7 @@ async function runEncodingBench(options: BenchRunOptions): Promise<BenchDocument
     killVms(directory);
     rmSync(directory, { recursive: true, force: true });
   };
-  await cleanedUp(remove, async () => {
+  await withCleanUp(remove, async () => {
     const memoryBytes = parseBytes(settings.memory);
     for (const kind of settings.images.split(',').filter((each) => each !== '')) {
       const image = await memoryImage({ directory, kind: kind as ImageKind, memoryBytes });

@@ -8,7 +8,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { freePort } from '../src/lab/free-ports.ts';
-import { linuxMachine } from '../src/lab/linux-guest.ts';
+import { prepareLinuxVm } from '../src/lab/linux-guest.ts';
 import { assert } from '../src/util/assert.ts';
 import { killVm, launchVm, type SavedVm, type VmHandle } from './migration/qemu-vm.ts';
 import { until } from './until.ts';
@@ -50,7 +50,7 @@ export async function memoryImage({
   kind,
   memoryBytes,
 }: ImagePlan): Promise<Uint8Array> {
-  const machine = await linuxMachine('kv', memoryBytes, `dwcp.ip=${INSIDE_ADDRESS}`);
+  const machine = await prepareLinuxVm('kv', memoryBytes, `dwcp.ip=${INSIDE_ADDRESS}`);
   const port = await freePort();
   const forward = `tcp:127.0.0.1:${port}-${INSIDE_ADDRESS}:${INSIDE_PORT}`;
   const vm: SavedVm = {

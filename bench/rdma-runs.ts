@@ -5,8 +5,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { z } from 'zod';
-import { checkout } from '../src/system/checkout.ts';
 import { assert } from '../src/util/assert.ts';
+import { checkout } from '../src/util/checkout.ts';
 import { DwcpError } from '../src/util/errors.ts';
 
 export interface RdmaEnd {

@@ -38,7 +38,7 @@ if (
 ) {
   fail('this checkout is not built. Run: npm run package');
 }
-const { PACKAGED_UNITS, systemdFiles } = await import('../dist/src/cli/systemd-unit.js');
+const { PACKAGED_UNIT_DIRECTORY, systemdFiles } = await import('../dist/src/cli/systemd-unit.js');
 const { DEFAULT_CONFIG_FILE } = await import('../dist/src/agent/config-file.js');
 const { COMPLETION_SCRIPTS } = await import('../dist/src/cli/completion.js');
 const { manualPage } = await import('./package/manual.mjs');
@@ -118,7 +118,8 @@ function finishProgram() {
 
 function addSystemFiles() {
   write('/usr/bin/dwcp', `#!/bin/sh\nexec ${files.node} ${files.program} "$@"\n`, 0o755);
-  for (const [path, text] of Object.entries(units)) write(`${PACKAGED_UNITS}/${path}`, text);
+  for (const [path, text] of Object.entries(units))
+    write(`${PACKAGED_UNIT_DIRECTORY}/${path}`, text);
   write('/usr/share/bash-completion/completions/dwcp', COMPLETION_SCRIPTS.bash);
   write('/usr/share/zsh/vendor-completions/_dwcp', COMPLETION_SCRIPTS.zsh);
   write('/usr/share/fish/vendor_completions.d/dwcp.fish', COMPLETION_SCRIPTS.fish);

@@ -148,7 +148,7 @@ export type { CallOptions } from './util/open-calls.ts';
 export async function startAgent(options: StartAgentOptions = {}): Promise<Agent> {
   // A program that starts only a node does not load gRPC, YAML and the metrics.
   const { launchAgent } = await import('./agent/lifecycle/launch.ts');
-  return launchAgent(options, { load: async () => ({ startNode, memoryGuest, qemuGuest }) });
+  return launchAgent(options, { loadLibrary: async () => ({ startNode, memoryGuest, qemuGuest }) });
 }
 
 /**

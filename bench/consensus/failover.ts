@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
@@ -39,12 +39,12 @@ export async function measureFailover(
 ): Promise<readonly BenchResult[]> {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-failover-'));
   const results: BenchResult[] = [];
-  await cleanedUp(
+  await withCleanUp(
     () => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }),
     async () => {
       for (const count of counts) {
         const group = await RaftGroup.start(join(directory, `members-${count}`), count);
-        await cleanedUp(
+        await withCleanUp(
           () => group.stop(),
           async () => {
             results.push(await measureKills(group, samples, onProgress));

@@ -6,8 +6,8 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { cleanedUp } from '../../src/lab/interruption.ts';
-import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
+import { faultyReplicasMax } from '../../src/protocols/consensus/quorum.ts';
 import { PBFT_TIMING } from '../../src/protocols/pbft/limits.ts';
 import type { Bench, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
@@ -71,7 +71,7 @@ async function measureGroups(
     for (const group of groups) group.stop();
     rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
   };
-  await cleanedUp(clean, async () => {
+  await withCleanUp(clean, async () => {
     const start = async (engine: Engine): Promise<AgreementGroup> => {
       const group = await AgreementGroup.start(engine, join(directory, engine), count);
       groups.push(group);
@@ -87,7 +87,7 @@ async function measureGroups(
     }
     if (!withFaulty) return;
     if (count === TARGET_MEMBERS) results.push(await measureSilentPrimary(both.pbft));
-    const silent = faultyMax(count);
+    const silent = faultyReplicasMax(count);
     for (const group of groups) await group.killBackups(silent);
     for (const inflight of loads) {
       results.push(
@@ -172,6 +172,8 @@ async function measureSilentPrimary(group: AgreementGroup): Promise<BenchResult>
   );
   return {
     ...result,
-    targets: [atMost('twice the time-out', (2 * PBFT_TIMING.requestUs) / 1000, result.ours.median)],
+    targets: [
+      atMost('twice the time-out', (2 * PBFT_TIMING.requestTimeoutUs) / 1000, result.ours.median),
+    ],
   };
 }

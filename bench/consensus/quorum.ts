@@ -1,16 +1,16 @@
 /** The cost of verifying a quorum: certificates checked as members do, beside bare Ed25519 on one core. */
 import { generateKeyPairSync, type KeyObject, sign, verify } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
-import { quorumOf } from '../../src/protocols/consensus/quorum.ts';
+import { pbftQuorumOf } from '../../src/protocols/consensus/quorum.ts';
 import {
-  certificateChecks,
+  certificateSignatureChecks,
   type ValidationParameters,
 } from '../../src/protocols/pbft/certificate.ts';
 import { PBFT_LIMITS } from '../../src/protocols/pbft/limits.ts';
 import { SignatureVerifier } from '../../src/protocols/pbft/signature-verifier.ts';
-import { voteStatement } from '../../src/protocols/pbft/statement.ts';
+import { encodeVoteStatement } from '../../src/protocols/pbft/statement.ts';
 import type { Certificate } from '../../src/protocols/pbft/types.ts';
-import { ed25519, publicKeyOf, rawPublicKey } from '../../src/system/ed25519.ts';
+import { createEd25519Signatures, publicKeyOf, rawPublicKey } from '../../src/system/ed25519.ts';
 import { assert } from '../../src/util/assert.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
@@ -40,12 +40,12 @@ async function measureGroup(
   const keys = Array.from({ length: members }, () => generateKeyPairSync('ed25519').privateKey);
   const count = quick ? 8 : 200;
   const certificates = Array.from({ length: count }, (_each, at) =>
-    certificateChecks(rules, certificateOf(rules, keys, at + 1), 'commit'),
+    certificateSignatureChecks(rules, certificateOf(rules, keys, at + 1), 'commit'),
   );
   const publicKeys = keys.map(rawPublicKey);
   const [privateKey] = keys;
   assert(privateKey !== undefined, 'a group has members');
-  const signatures = ed25519({ privateKey, publicKeys });
+  const signatures = createEd25519Signatures({ privateKey, publicKeys });
   const believe = async (checks: readonly SignatureCheck[]): Promise<void> => {
     const valid = await toPromise<readonly boolean[]>((done) => signatures.verify(checks, done));
     assert(!valid.includes(false), 'every signature is good');
@@ -81,7 +81,7 @@ async function measureGroup(
   for (const [name, check] of Object.entries(ways)) {
     results.push(
       await measureCase({
-        case: `${quorumOf(members)} signatures of ${members} members, ${name}`,
+        case: `${pbftQuorumOf(members)} signatures of ${members} members, ${name}`,
         unit: 'certificates/s',
         higherIsBetter: true,
         floor: null,
@@ -99,7 +99,12 @@ async function measureGroup(
 
 function rulesOf(members: number): ValidationParameters {
   const { checkpointEvery, window } = PBFT_LIMITS;
-  return { domain: { group: GROUP, epoch: 1 }, members, checkpointEvery, window };
+  return {
+    domain: { group: GROUP, epoch: 1 },
+    members,
+    batchesPerCheckpoint: checkpointEvery,
+    window,
+  };
 }
 
 function certificateOf(
@@ -108,8 +113,8 @@ function certificateOf(
   sequence: number,
 ): Certificate {
   const vote = { view: 1, sequence, digest: '2'.repeat(64) };
-  const signatures = keys.slice(0, quorumOf(rules.members)).map((key, at) => {
-    const statement = voteStatement(rules.domain, at + 1, 'commit', vote);
+  const signatures = keys.slice(0, pbftQuorumOf(rules.members)).map((key, at) => {
+    const statement = encodeVoteStatement(rules.domain, at + 1, 'commit', vote);
     return { member: at + 1, signature: new Uint8Array(sign(null, statement, key)) };
   });
   return { vote, signatures };

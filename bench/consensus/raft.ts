@@ -7,7 +7,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type {
@@ -67,7 +67,7 @@ async function runRaftBench(options: BenchRunOptions): Promise<BenchDocument> {
 export async function measureRaft(scale: Scale): Promise<readonly BenchResult[]> {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-raft-'));
   const results: BenchResult[] = [];
-  await cleanedUp(
+  await withCleanUp(
     () => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }),
     async () => {
       for (const count of scale.members) {
@@ -91,7 +91,7 @@ async function measureGroup(
   scale: Scale,
 ): Promise<BenchResult[]> {
   const group = await RaftGroup.start(join(directory, 'dwcp'), count);
-  return cleanedUp(
+  return withCleanUp(
     () => group.stop(),
     async () => {
       const etcd =
@@ -101,7 +101,7 @@ async function measureGroup(
         etcd?.stop();
         client.close();
       };
-      return cleanedUp(stop, async () => {
+      return withCleanUp(stop, async () => {
         const results: BenchResult[] = [];
         for (const valueBytes of scale.valueBytes) {
           const floor = await commitFloor(directory, valueBytes);

@@ -6,7 +6,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { ReadGuarantee } from '../../src/protocols/raft/types.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument } from '../harness.ts';
@@ -49,7 +49,7 @@ async function runReadsBench(options: BenchRunOptions): Promise<BenchDocument> {
     for (const each of stop) each();
     rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
   };
-  return cleanedUp(cleanUp, async () => {
+  return withCleanUp(cleanUp, async () => {
     const group = await RaftGroup.start(join(directory, 'dwcp'), MEMBERS);
     stop.push(() => group.stop());
     const etcd = await EtcdGroup.start(join(directory, 'etcd'));

@@ -1,12 +1,12 @@
 /** The rate at which this machine could order commands if checking signatures were all the work. */
 import { generateKeyPairSync, sign, verify } from 'node:crypto';
 import { availableParallelism } from 'node:os';
-import { quorumOf } from '../../src/protocols/consensus/quorum.ts';
+import { pbftQuorumOf } from '../../src/protocols/consensus/quorum.ts';
 import type { Floor } from '../document.ts';
 
 /** For each batch, each member of a quorum verifies two votes from every other member. */
 export function signatureFloor(members: number, operationsPerBatch: number): Floor {
-  const quorum = quorumOf(members);
+  const quorum = pbftQuorumOf(members);
   const checks = quorum * 2 * (quorum - 1);
   const batchesPerSec = (availableParallelism() * 1000) / (checks * fastestCheckMs());
   return {

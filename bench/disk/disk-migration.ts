@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { cleanedUp } from '../../src/lab/interruption.ts';
-import { linuxMachine } from '../../src/lab/linux-guest.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
+import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
 import { PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
 import { withWan } from '../../src/lab/wan/wan.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -91,7 +91,7 @@ async function runDiskMigration(options: BenchRunOptions): Promise<BenchDocument
   const runs: Runs = new Map(['ours' as const, ...peers].map((arm) => [arm, []]));
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-disk-'));
   const remove = (): void => rmSync(directory, { recursive: true, force: true });
-  await cleanedUp(remove, () => runAll(settings, directory, runs, options));
+  await withCleanUp(remove, () => runAll(settings, directory, runs, options));
   const name = `guest ${size} with ${cached} cached, ${storage} disk ${disk} with ${used} used, ${writes} writes/s, ${profile}`;
   return benchDocument(
     'disk-migration',
@@ -131,7 +131,7 @@ async function runAll(
     `dwcp.disk-dirty=${writes * BLOCK_BYTES} dwcp.disk-cached=${parseBytes(settings.cached)}`,
     'dwcp.disk-spans=1',
   ];
-  const guest = await linuxMachine('disk', parseBytes(settings.size), workload.join(' '));
+  const guest = await prepareLinuxVm('disk', parseBytes(settings.size), workload.join(' '));
   const checkMs = (1000 * workBytes) / BLOCK_BYTES / writes;
   const [template, directory] = [join(root, 'template.raw'), join(root, 'run')];
   writeImage(template, { workBytes, usedBytes, diskBytes });

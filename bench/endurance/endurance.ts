@@ -2,9 +2,9 @@
  * A leak test: three agents that are never restarted migrate a VM in a circle, and their resource
  * use must not grow.
  */
-import { Carousel } from '../../src/lab/carousel.ts';
+import { RoundRobinMigrator } from '../../src/lab/carousel.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { numberInRange } from '../../src/util/input/number.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
@@ -37,7 +37,7 @@ export const enduranceBench: Bench = {
     const cluster = await startDemoCluster({ settings: { group: { electionMs: TIMEOUT_MS } } });
     return benchDocument(
       'endurance',
-      await cleanedUp(cluster.stop, () => endure(cluster, seconds, options)),
+      await withCleanUp(cluster.stop, () => endure(cluster, seconds, options)),
     );
   },
 };
@@ -54,7 +54,7 @@ async function endure(
       return { ...resource, host, read, samples: [] as number[] };
     }),
   );
-  const carousel = new Carousel(cluster);
+  const carousel = new RoundRobinMigrator(cluster);
   await carousel.board('vm', 'a', GUEST);
   const startedMs = performance.now();
   const share = (): number => (performance.now() - startedMs) / (seconds * 1000);

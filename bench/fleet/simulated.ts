@@ -9,14 +9,17 @@ import { simNotary } from '../../sim/fleet/notary.ts';
 import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
 import { encodeMembership } from '../../src/actors/membership/wire.ts';
 import { encodeRecords, encodeReport } from '../../src/actors/sync/record-wire.ts';
-import { capacityBytes } from '../../src/hypervisors/free-memory.ts';
+import { committableWithHugeBytes } from '../../src/hypervisors/free-memory.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateNotary } from '../../src/identity/notary.ts';
-import { INTERVAL_US } from '../../src/protocols/membership/membership.ts';
-import { CONFIRMATIONS, suspicionTimeoutUs } from '../../src/protocols/membership/suspicion.ts';
+import { PROBE_INTERVAL_US } from '../../src/protocols/membership/membership.ts';
+import {
+  SUSPICION_CONFIRMATIONS,
+  suspicionTimeoutUs,
+} from '../../src/protocols/membership/suspicion.ts';
 import { processCpuUs } from '../../src/system/cpu.ts';
-import { hostFigures } from '../../src/system/host-figures.ts';
+import { createHostFiguresReader } from '../../src/system/host-figures.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
@@ -53,7 +56,7 @@ export async function measureSimulated(
 ): Promise<readonly BenchResult[]> {
   const identity = await issueNode(await createAuthority(), `host-${hosts}`);
   const body = encodeReport({
-    ...hostFigures(capacityBytes)(),
+    ...createHostFiguresReader(committableWithHugeBytes)(),
     labels: { rack: 'r1' },
     guests: 1,
     guestBytes: 2 ** 30,
@@ -119,9 +122,9 @@ function tableBytesPerSec(hosts: number): number {
 
 function measureCrashes(name: string, fleet: SteadyFleet, repetitions: number): BenchResult {
   const timeoutSeconds = (accusers: number): number =>
-    suspicionTimeoutUs(fleet.members.size, accusers, INTERVAL_US) / 1e6;
+    suspicionTimeoutUs(fleet.members.size, accusers, PROBE_INTERVAL_US) / 1e6;
   const boundSeconds = timeoutSeconds(1) + NOTICE_SECONDS.most;
-  const usualSeconds = timeoutSeconds(1 + CONFIRMATIONS) + NOTICE_SECONDS.usual;
+  const usualSeconds = timeoutSeconds(1 + SUSPICION_CONFIRMATIONS) + NOTICE_SECONDS.usual;
   const samples = fleet.world.hosts.slice(0, repetitions).map((host) => {
     host.crash();
     return fleet.secondsUntil(() => fleet.allReport(host.name, 'dead'), 2 * boundSeconds);

@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { SavedVm } from '../migration/qemu-vm.ts';
 
 /**
@@ -29,7 +29,7 @@ export async function cachedGuest(
   const directory = join(versions, key);
   if (existsSync(directory)) return directory;
   const draft = `${versions}.${process.pid}`;
-  await cleanedUp(
+  await withCleanUp(
     () => remove(draft),
     async () => {
       mkdirSync(draft, { recursive: true });

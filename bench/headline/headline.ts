@@ -1,10 +1,10 @@
 /** `dwcp bench headline`: the README's figures, from one run in which dwcp and QEMU take turns. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { checkout } from '../../src/system/checkout.ts';
-import { linuxMachine } from '../../src/lab/linux-guest.ts';
+import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
+import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { byteAmount, integerInRange, keyword } from '../../src/util/input/number.ts';
 import { listOf, type Validator, validateInput } from '../../src/util/input/validator.ts';
@@ -98,8 +98,8 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
   const needs = (...guests: readonly GuestName[]) =>
     sides.some(({ guest }) => guests.includes(guest));
   // Downloads happen now, because the link's namespaces have no outside network.
-  const { qemu } = await linuxMachine('counter', workload.memoryBytes, '');
-  if (needs('key-value')) await linuxMachine('kv', workload.keyValueBytes, '');
+  const { qemu } = await prepareLinuxVm('counter', workload.memoryBytes, '');
+  if (needs('key-value')) await prepareLinuxVm('kv', workload.keyValueBytes, '');
   options.onProgress('preparing the guests, which takes minutes the first time');
   const server = needs('server', 'shifted-server') ? await serverFiles() : null;
   const measured = await withVmDirectory((directory) => {

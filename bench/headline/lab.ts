@@ -4,7 +4,7 @@ import { mkdirSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { join } from 'node:path';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
@@ -210,7 +210,7 @@ async function withCluster<T>(
     stopping.abort();
     await (await starting.catch(() => null))?.stop();
   };
-  return await cleanedUp(stop, async () => {
+  return await withCleanUp(stop, async () => {
     const cluster = await starting;
     await linked(cluster);
     return await work(cluster);

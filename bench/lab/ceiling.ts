@@ -1,6 +1,6 @@
 /** `bench lab`: the emulated link's top rate and CPU cost, and a check of each profile against measurements. */
 import { z } from 'zod';
-import { link, PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
+import { PROFILES, shapeWithDefaults, type WanProfile } from '../../src/lab/wan/profiles.ts';
 import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
@@ -54,7 +54,7 @@ type Progress = BenchRunOptions['onProgress'];
 
 async function measureCeiling(plan: Plan, onProgress: Progress): Promise<readonly BenchResult[]> {
   const name = `no rate limit, ${CEILING_ROUND_TRIP_MS} ms: iperf3 -P ${STREAMS} -C cubic`;
-  const shape = link({ rateBitsPerSec: 0, roundTripMs: CEILING_ROUND_TRIP_MS });
+  const shape = shapeWithDefaults({ rateBitsPerSec: 0, roundTripMs: CEILING_ROUND_TRIP_MS });
   const throughputSamples = await repeat(plan, () =>
     withWan({ profile: shape }, (wan) => tcp(wan, plan)),
   );

@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process';
 import { cpus } from 'node:os';
 import { PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
 import { withWan } from '../../src/lab/wan/wan.ts';
-import { settingsOf } from '../../src/protocols/link/mode-settings.ts';
+import { resolveLinkSettings } from '../../src/protocols/link/mode-settings.ts';
 import { assert } from '../../src/util/assert.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type {
@@ -29,7 +29,7 @@ const QUICK: Shape = { streams: 2, chunkBytes: MIB, regionBytes: 16 * MIB, passe
 /** A run is long enough to make the streams' ramp-up negligible. */
 const WAN_SECONDS = 20;
 const WAN_PASS_BYTES_MAX = 256 * MIB;
-const WAN_SETTINGS = settingsOf('internet', {
+const WAN_SETTINGS = resolveLinkSettings('internet', {
   streams: 'auto',
   chunkBytes: 'auto',
   congestionControl: 'auto',

@@ -5,7 +5,7 @@ import type { LinkModeStatus } from '../../src/actors/link/reports.ts';
 import type { ModeRules } from '../../src/actors/link/spawn.ts';
 import type { LinkMode, LinkModeChange } from '../../src/api.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { Wan } from '../../src/lab/wan/wan.ts';
 import type { BulkLinkCounters } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -86,7 +86,7 @@ export class ModePair {
       this.#a.kill();
       this.#b.kill();
     };
-    return await cleanedUp(kill, async () => {
+    return await withCleanUp(kill, async () => {
       await work();
       this.#a.order({ type: 'finish' });
       const sent = await this.#a.next('finished');

@@ -4,10 +4,10 @@
  * other without a gap. Forced changes are timed on both paths, and detection only on the `wan`.
  */
 
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { startWan, type Wan } from '../../src/lab/wan/wan.ts';
-import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-classifier.ts';
-import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
+import { DEFAULT_MODE_THRESHOLDS } from '../../src/protocols/link/mode-classifier.ts';
+import { DEFAULT_MODE_CHANGE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchDocument, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
@@ -15,7 +15,7 @@ import { atMost, median } from '../statistics.ts';
 import { EFFECTIVE_WITHIN_MS, ModePair, type SwitchSample, WITHIN_MS } from './mode-switch-pair.ts';
 
 const MIB = 2 ** 20;
-const RULES = { ...MODE_THRESHOLDS, ...MODE_LIMITS };
+const RULES = { ...DEFAULT_MODE_THRESHOLDS, ...DEFAULT_MODE_CHANGE_LIMITS };
 /** Short waits let a run of half a minute see more than one change. */
 const FLAPPING_RULES = { ...RULES, minStayMs: 2_000, coolDownMs: 1_000, maxPerMinute: 3 };
 const FLAPS = 8;
@@ -57,7 +57,7 @@ async function run(options: BenchRunOptions): Promise<BenchDocument> {
     return null;
   });
   if (wan === null) return benchDocument('mode-switch', results);
-  await cleanedUp(
+  await withCleanUp(
     () => wan.stop(),
     async () => {
       const networkPath = { name: 'wan', rttMs: wan.shape.roundTripMs, regionBytes: 8 * MIB, wan };

@@ -7,9 +7,9 @@ import { closeSync, ftruncateSync, openSync, readFileSync, rmSync } from 'node:f
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import { checkout } from '../../src/system/checkout.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
+import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { ProcessMeter } from './process-meter.ts';
 import { type VmMigration, type VmRun, withSource } from './qemu-run.ts';

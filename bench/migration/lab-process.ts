@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { stderrTail } from '../../src/hypervisors/vmm/launch.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
@@ -61,7 +61,7 @@ export function runLabProcess<Report>(
     if (child.exitCode === null && child.signalCode === null) child.kill('SIGTERM');
     await ended;
   };
-  return cleanedUp(stop, async () => {
+  return withCleanUp(stop, async () => {
     const code = await ended;
     if (refused !== null) throw refused;
     if (isDone && code === 0) return;

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, removeVm } from '../cluster.ts';
 import { GuestProbe } from './probe.ts';
@@ -39,7 +39,7 @@ const STARVED_SHARE = 0.9;
 export async function withCluster<T>(work: (cluster: DemoCluster) => Promise<T>): Promise<T> {
   // One host's loopback is trusted. Encryption has a bench of its own.
   const cluster = await startDemoCluster({ settings: { link: { encryption: 'off' } } });
-  return cleanedUp(
+  return withCleanUp(
     () => cluster.stop(),
     async () => {
       await linked(cluster);

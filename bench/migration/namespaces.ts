@@ -1,6 +1,6 @@
 /** Two network namespaces on this machine, joined by a rate-limited veth pair. */
 import { execFileSync } from 'node:child_process';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 export interface TwoHosts {
@@ -26,7 +26,7 @@ export async function onShapedLink<T>(
   const remove = (): void => {
     for (const name of Object.values(names)) attempt(['netns', 'delete', name]);
   };
-  return cleanedUp(remove, async () => {
+  return withCleanUp(remove, async () => {
     connect(names, bitsPerSec);
     const enter = (name: string): string[] => ['nsenter', `--net=/run/netns/${name}`, '--'];
     return await work({

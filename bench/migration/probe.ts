@@ -2,10 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { z } from 'zod';
 import {
-  acknowledgedSchema,
   connectControl,
   type GuestControl,
   type GuestReport,
+  okReplySchema,
   reportSchema,
 } from '../../src/hypervisors/memory/control.ts';
 import { listGuestFiles } from '../../src/hypervisors/memory/guest-files.ts';
@@ -33,7 +33,7 @@ export class GuestProbe {
   }
 
   async resetGap(): Promise<void> {
-    await this.#ask('reset-gap', acknowledgedSchema);
+    await this.#ask('reset-gap', okReplySchema);
   }
 
   /** The guest's dirty rate over `durationMs`, in bytes of distinct pages per second. */

@@ -1,6 +1,6 @@
 /** The processor time and private memory of the processes that take part in one migration. */
 import { readdirSync } from 'node:fs';
-import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
 
 const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu'] as const;
@@ -141,11 +141,11 @@ export function totalCpuMs(times: CpuTimes): number {
 
 function sampleThreads({ pid, threads }: Metered, isStart = false): void {
   for (const id of threadIdsOf(pid)) {
-    const [nanoseconds = ''] = textOf(`/proc/${pid}/task/${id}/schedstat`).split(' ');
+    const [nanoseconds = ''] = readTextOrEmpty(`/proc/${pid}/task/${id}/schedstat`).split(' ');
     if (nanoseconds === '') continue;
     const latestMs = Number(nanoseconds) / 1e6;
     const { name, startMs } = threads.get(id) ?? {
-      name: id === `${pid}` ? 'main' : textOf(`/proc/${pid}/task/${id}/comm`).trim(),
+      name: id === `${pid}` ? 'main' : readTextOrEmpty(`/proc/${pid}/task/${id}/comm`).trim(),
       startMs: isStart ? latestMs : 0,
     };
     threads.set(id, { name, startMs, latestMs });
@@ -162,7 +162,7 @@ function threadIdsOf(pid: number): readonly string[] {
 
 /** Null once the process is gone. */
 function cpuMsOf(pid: number): number | null {
-  const text = textOf(`/proc/${pid}/stat`);
+  const text = readTextOrEmpty(`/proc/${pid}/stat`);
   if (text === '') return null;
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[11]) + Number(fields[12])) * TICK_MS;

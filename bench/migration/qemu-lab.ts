@@ -1,5 +1,5 @@
 import { startDemoCluster } from '../../src/lab/cluster.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
 import { tickObserver } from './guest-observer.ts';
@@ -36,7 +36,7 @@ async function runLab(plan: VmLabPlan): Promise<void> {
     settings: { qemu: { ...vm.qemu }, link: { encryption: 'off' } },
     ...onTwoHosts({ a: addressA, b: addressB }, [...enterB, ...(vm.isSparse ? OWN_PROCESSES : [])]),
   });
-  await cleanedUp(cluster.stop, async () => {
+  await withCleanUp(cluster.stop, async () => {
     await linked(cluster);
     await runRounds(plan, (contender, name) => {
       const createObserver = () => tickObserver(serialDirectoryOf(directory, name));

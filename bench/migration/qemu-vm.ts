@@ -4,7 +4,7 @@ import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { kill, readStartTicks } from '../../src/hypervisors/process-control.ts';
-import { OwnRam, type OwnRamUse } from '../../src/hypervisors/qemu/direct/own-ram.ts';
+import { OwnRam, type OwnRamOptions } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import {
   launchQemu,
@@ -157,7 +157,7 @@ export async function launchVm(
   name: string,
   more: readonly string[],
   enter: readonly string[] = [],
-  ram: OwnRamUse | null = null,
+  ram: OwnRamOptions | null = null,
 ): Promise<VmHandle> {
   const serial = serialPath(directory, name.replace(/^dest-/, ''));
   const args = [
@@ -304,7 +304,7 @@ export function launchDestination(
   return launchVm(forStream(vm), directory, destination, more, place);
 }
 
-function ramFor(dataPath: MemoryPath['dataPath']): OwnRamUse | null {
+function ramFor(dataPath: MemoryPath['dataPath']): OwnRamOptions | null {
   return dataPath === 'direct' ? {} : null;
 }
 

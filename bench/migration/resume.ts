@@ -5,8 +5,8 @@
  */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { cleanedUp } from '../../src/lab/interruption.ts';
-import { link } from '../../src/lab/wan/profiles.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
+import { shapeWithDefaults } from '../../src/lab/wan/profiles.ts';
 import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -22,7 +22,7 @@ import type {
 } from './resume-end.ts';
 
 const MIB = 2 ** 20;
-const SHAPE = link({ rateBitsPerSec: 200e6, roundTripMs: 20, queueBytes: MIB });
+const SHAPE = shapeWithDefaults({ rateBitsPerSec: 200e6, roundTripMs: 20, queueBytes: MIB });
 const WINDOW_BYTES = 4 * MIB;
 /** IP and TCP, with timestamps. */
 const HEADER_BYTES = 52;
@@ -154,7 +154,7 @@ async function withEnd(
       send({ type: 'done' });
     }
   };
-  await cleanedUp(stop, async () => {
+  await withCleanUp(stop, async () => {
     const ready = await answer();
     assert(ready.type === 'ready', 'the end begins by saying that it is ready');
     await work(migrate);

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { killIfAlive } from '../cluster.ts';
 
 /** VMs outlive their parent, so the benchmark's VMs are found by the folder on their command line. */
@@ -21,5 +21,5 @@ export function withVmDirectory<T>(work: (directory: string) => Promise<T>): Pro
     killVms(directory);
     rmSync(directory, { recursive: true, force: true });
   };
-  return cleanedUp(remove, () => work(directory));
+  return withCleanUp(remove, () => work(directory));
 }

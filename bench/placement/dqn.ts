@@ -3,8 +3,8 @@
  * action is a legal host, and the reward is the cost that the move saves. The network is trained on the very instance that it
  * is judged on, which favours it.
  */
-import { Evaluator } from '../../src/protocols/placement/evaluator.ts';
-import type { Problem } from '../../src/protocols/placement/problem.ts';
+import { PlacementEvaluator } from '../../src/protocols/placement/evaluator.ts';
+import type { PlacementModel } from '../../src/protocols/placement/problem.ts';
 import { assert } from '../../src/util/assert.ts';
 import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
 import { Layer } from './layer.ts';
@@ -72,7 +72,7 @@ class QNetwork {
  * Trains for `steps` decisions, and returns the lowest cost that the greedy policy reached after
  * any episode.
  */
-export function dqnCost(problem: Problem, seed: number, steps: number): number {
+export function dqnCost(problem: PlacementModel, seed: number, steps: number): number {
   const chance = seededStream(seed);
   const [network, target] = [new QNetwork(chance), new QNetwork(chance)];
   const replay: Transition[] = [];
@@ -103,11 +103,11 @@ export function dqnCost(problem: Problem, seed: number, steps: number): number {
 }
 
 function episode(
-  problem: Problem,
+  problem: PlacementModel,
   choose: (actions: readonly Action[]) => Action | undefined,
   remember?: (transition: Transition) => void,
 ): number {
-  const evaluator = new Evaluator(problem);
+  const evaluator = new PlacementEvaluator(problem);
   const size = (vm: number): number => problem.vms[vm]?.needs[0] ?? 0;
   const order = [...problem.vms.keys()].sort((a, b) => size(b) - size(a));
   const unit = Math.max(1, evaluator.cost / order.length);
@@ -125,16 +125,18 @@ function episode(
 }
 
 function actionsOf(
-  evaluator: Evaluator,
+  evaluator: PlacementEvaluator,
   vm: number,
   { unit, progress }: { readonly unit: number; readonly progress: number },
 ): readonly Action[] {
   const { cost, loads, problem } = evaluator;
   const here = evaluator.hostOf(vm);
   const overload = (host: number): number => {
-    const { safety = [], capacity = [] } = problem.hosts[host] ?? {};
+    const { overloadThresholds = [], capacity = [] } = problem.hosts[host] ?? {};
     return Math.max(
-      ...safety.map((level, at) => (loads.load(host, at) - level) / (capacity[at] || 1)),
+      ...overloadThresholds.map(
+        (level, at) => (loads.load(host, at) - level) / (capacity[at] || 1),
+      ),
     );
   };
   return [...problem.hosts.keys()].flatMap((host) => {

@@ -5,8 +5,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { cleanedUp } from '../../src/lab/interruption.ts';
-import { link } from '../../src/lab/wan/profiles.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
+import { shapeWithDefaults } from '../../src/lab/wan/profiles.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { byteAmount, integerInRange } from '../../src/util/input/number.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
@@ -50,7 +50,10 @@ async function run({ quick, settings, onProgress }: BenchRunOptions): Promise<Be
       chosenSettings.repetitions,
     ),
   };
-  const shape = link({ rateBitsPerSec: 8 * course.bytesPerSec, roundTripMs: course.roundTripMs });
+  const shape = shapeWithDefaults({
+    rateBitsPerSec: 8 * course.bytesPerSec,
+    roundTripMs: course.roundTripMs,
+  });
   const results = await withStar(shape, (star) => operate({ ...course, star }, onProgress));
   return benchDocument('evacuate', results);
 }
@@ -72,7 +75,7 @@ async function operate(
     child.kill();
     await closed;
   };
-  const [code] = await cleanedUp(stop, () => closed);
+  const [code] = await withCleanUp(stop, () => closed);
   if (code === 0 && results.length > 0) return results;
   throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the part of the bench on host a ended (${code})`);
 }

@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path';
 import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
-import { Ar1, Ewma } from '../../src/protocols/forecast/predictors.ts';
+import { Ar1Predictor, EwmaPredictor } from '../../src/protocols/forecast/predictors.ts';
 import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
@@ -126,7 +126,7 @@ function resultsOf(
 
 function judge(link: readonly number[], lstm: Lstm): LinkFigures {
   const ours = new LinkForecaster();
-  const [ewma, ar1] = [new Ewma(), new Ar1()];
+  const [ewma, ar1] = [new EwmaPredictor(), new Ar1Predictor()];
   const errors = [0, ...PEERS.map(() => 0)];
   const [inside80, inside90]: boolean[][] = [[], []];
   const widths: number[] = [];
@@ -146,8 +146,8 @@ function judge(link: readonly number[], lstm: Lstm): LinkFigures {
     const predictions = [
       forecast.bytesPerSec,
       value,
-      ewma.mean() ?? value,
-      ar1.mean(HORIZON_SAMPLES) ?? value,
+      ewma.predictMean() ?? value,
+      ar1.predictMean(HORIZON_SAMPLES) ?? value,
     ];
     predictions.push(lstm.forecast(link.slice(0, at + 1)));
     for (const [index, each] of predictions.entries()) {

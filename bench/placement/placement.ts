@@ -6,11 +6,11 @@
 import { join } from 'node:path';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { type Cluster, EMPTY_HOST, EMPTY_VM } from '../../src/protocols/placement/cluster.ts';
-import { Evaluator } from '../../src/protocols/placement/evaluator.ts';
+import { PlacementEvaluator } from '../../src/protocols/placement/evaluator.ts';
 import { linearModel } from '../../src/protocols/placement/exact/linear-model.ts';
 import { plan } from '../../src/protocols/placement/planning.ts';
-import type { Problem } from '../../src/protocols/placement/problem.ts';
-import { Search } from '../../src/protocols/placement/search.ts';
+import type { PlacementModel } from '../../src/protocols/placement/problem.ts';
+import { LocalSearch } from '../../src/protocols/placement/search.ts';
 import { solveWithHighs } from '../../src/system/highs.ts';
 import { assert } from '../../src/util/assert.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
@@ -57,7 +57,7 @@ async function measureInstance(
   seconds: number,
   repetitions: number,
 ): Promise<BenchResult> {
-  const begun = new Evaluator(problem);
+  const begun = new PlacementEvaluator(problem);
   assert(begun.violationCount === 0, 'an instance begins legal');
   assert(initialCost === null || begun.cost === initialCost, 'its cost is as published');
   const costs = Array.from({ length: repetitions }, (_, at) =>
@@ -107,9 +107,9 @@ async function measureInstance(
   };
 }
 
-function localSearchCost(problem: Problem, seed: number, seconds: number): number {
-  const evaluator = new Evaluator(problem);
-  const search = new Search(evaluator, seededStream(seed));
+function localSearchCost(problem: PlacementModel, seed: number, seconds: number): number {
+  const evaluator = new PlacementEvaluator(problem);
+  const search = new LocalSearch(evaluator, seededStream(seed));
   const endMs = performance.now() + seconds * 1000;
   while (performance.now() < endMs) search.run(STEPS);
   assert(evaluator.violationCount === 0, 'a search keeps to the rules');
@@ -117,8 +117,8 @@ function localSearchCost(problem: Problem, seed: number, seconds: number): numbe
 }
 
 /** Moves each VM once, largest first: to the first host that costs less, or to the cheapest host. */
-function greedyFitCost(problem: Problem, which: 'first' | 'best'): number {
-  const evaluator = new Evaluator(problem);
+function greedyFitCost(problem: PlacementModel, which: 'first' | 'best'): number {
+  const evaluator = new PlacementEvaluator(problem);
   const size = (vm: number): number => problem.vms[vm]?.needs[0] ?? 0;
   for (const vm of [...problem.vms.keys()].sort((a, b) => size(b) - size(a))) {
     const here = evaluator.hostOf(vm);

@@ -6,14 +6,14 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type {
   AffinityConstraint,
-  Balance,
-  Problem,
+  PlacementModel,
+  ResourceBalanceRule,
 } from '../../src/protocols/placement/problem.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 export interface Reassignment {
   readonly name: string;
-  readonly problem: Problem;
+  readonly problem: PlacementModel;
   /** The published costs, or null if the directory has no file for them. */
   readonly initialCost: number | null;
   readonly lowerBound: number | null;
@@ -40,7 +40,7 @@ export function readReassignments(directory: string): readonly Reassignment[] {
 export function parseReassignment(
   model: readonly number[],
   assignment: readonly number[],
-): Problem {
+): PlacementModel {
   const reader = new NumberReader(model);
   const resources = reader.list(() => {
     const isTransient = reader.next() === 1;
@@ -59,7 +59,7 @@ export function parseReassignment(
     const service = reader.next();
     return { service, needs: reader.take(resources.length), moveCost: reader.next() };
   });
-  const balances = reader.list((): Balance => {
+  const balances = reader.list((): ResourceBalanceRule => {
     const [against, of] = [reader.next(), reader.next()];
     return { against, of, target: reader.next(), weight: reader.next() };
   });
@@ -69,7 +69,7 @@ export function parseReassignment(
   return {
     resources,
     balances,
-    hosts: machines.map(({ capacity, safety }) => ({ capacity, safety })),
+    hosts: machines.map(({ capacity, safety }) => ({ capacity, overloadThresholds: safety })),
     vms: processes.map((process, index) => {
       return { ...process, host: assignment[index] ?? 0, allowed: null };
     }),
@@ -79,7 +79,9 @@ export function parseReassignment(
     migrationCosts: {
       perVm,
       perService,
-      between: machines.map(({ migrationCosts }) => migrationCosts.map((cost) => cost * perHost)),
+      byHostPair: machines.map(({ migrationCosts }) =>
+        migrationCosts.map((cost) => cost * perHost),
+      ),
     },
   };
 }
@@ -106,9 +108,14 @@ function affinitiesOf(
     return { type: 'near', members, others: membersOf[needed] ?? [], zones: neighbourhoods };
   });
   if (members.length > 1) {
-    affinities.push({ type: 'apart', most: 1, members, zones: Int32Array.from(machines.keys()) });
+    affinities.push({
+      type: 'apart',
+      membersPerZoneMax: 1,
+      members,
+      zones: Int32Array.from(machines.keys()),
+    });
   }
-  if (least > 1) affinities.push({ type: 'spread', least, members, zones: locations });
+  if (least > 1) affinities.push({ type: 'spread', zonesMin: least, members, zones: locations });
   return affinities;
 }
 

@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked } from '../cluster.ts';
@@ -58,7 +58,7 @@ export class Hosts {
       settingsOf: (_, node) => ({ metrics: { listen: metrics.get(node) } }),
       environment: (directory, node) => ({ DWCP_BENCH_SOCKET: socketOf(directory, node) }),
     });
-    return await cleanedUp(cluster.stop, async () => {
+    return await withCleanUp(cluster.stop, async () => {
       await linked(cluster);
       return await work(new Hosts(cluster, metrics));
     });
@@ -112,7 +112,9 @@ function socketOf(directory: string, node: string): string {
 }
 
 function ownBytes(pid: number): number {
-  const lines = [...textOf(`/proc/${pid}/status`).matchAll(/^(?:RssAnon|VmPTE):\s+(\d+)/gm)];
+  const lines = [
+    ...readTextOrEmpty(`/proc/${pid}/status`).matchAll(/^(?:RssAnon|VmPTE):\s+(\d+)/gm),
+  ];
   return 1024 * lines.reduce((sum, [, kiB]) => sum + Number(kiB), 0);
 }
 

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { demoQemu } from '../../src/lab/linux-guest.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench, BenchResult } from '../document.ts';
@@ -63,7 +63,7 @@ export const sizeBench: Bench = {
     const qemu = await demoQemu();
     const directory = mkdtempSync(join(tmpdir(), 'dwcp-size-'));
     const lab = { qemu, directory, runs, onProgress };
-    const results = await cleanedUp(
+    const results = await withCleanUp(
       () => rmSync(directory, { recursive: true, force: true }),
       () => inTurn(cases, (measure) => measure(lab, quick ? QUICK : FULL)),
     );

@@ -6,7 +6,7 @@ import { createCipheriv, randomBytes } from 'node:crypto';
 import { closeSync, fsyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { ramAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { runScript } from '../../src/lab/linux-guest.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
@@ -139,7 +139,7 @@ function keepWarm(bytes: number): Promise<() => void> {
   const pool = `/dev/shm/dwcp-size-${process.pid}-${runCount}`;
   const remove = (): void => rmSync(pool, { force: true });
   return new Promise((resolve, reject) => {
-    cleanedUp(remove, () => withWarmMemory(pool, bytes, () => new Promise<void>(resolve))).catch(
+    withCleanUp(remove, () => withWarmMemory(pool, bytes, () => new Promise<void>(resolve))).catch(
       reject,
     );
   });

@@ -5,7 +5,7 @@
  * the frames that the guest and QEMU send after the migration.
  */
 import { execFileSync } from 'node:child_process';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { Wan } from '../../src/lab/wan/wan.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
@@ -37,7 +37,7 @@ export async function withGuestLan<T>(
       // The namespace was never made.
     }
   };
-  return await cleanedUp(remove, async () => {
+  return await withCleanUp(remove, async () => {
     ip('netns', 'add', client);
     ip('-n', client, 'link', 'set', 'lo', 'up');
     bridge(client, 'lan');

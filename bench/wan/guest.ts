@@ -7,7 +7,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { linuxMachine } from '../../src/lab/linux-guest.ts';
+import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import {
@@ -65,7 +65,7 @@ export async function keyValueVm(plan: GuestPlan): Promise<KeyValueVm> {
     writeShare,
     stateDirectory = plan.directory,
   } = plan;
-  const machine = await linuxMachine('kv', memoryBytes, `dwcp.ip=${GUEST_ADDRESS}`);
+  const machine = await prepareLinuxVm('kv', memoryBytes, `dwcp.ip=${GUEST_ADDRESS}`);
   return {
     qemu: machine.qemu,
     args: networked(machine.args),

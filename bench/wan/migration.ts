@@ -1,4 +1,4 @@
-import { linuxMachine } from '../../src/lab/linux-guest.ts';
+import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
 import { PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
 import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -81,7 +81,7 @@ async function runWanMigration(options: BenchRunOptions): Promise<BenchDocument>
   if (!settings.arms.startsWith('ours'))
     throw invalidSettingError('arms', settings.arms, 'ours first');
   // Downloads happen now, because the lab's namespaces have no outside network.
-  await linuxMachine('kv', sizeOf(settings), '');
+  await prepareLinuxVm('kv', sizeOf(settings), '');
   const caseRuns = await withVmDirectory((directory) =>
     withWan({ profile: profileOf(settings.profile) }, (wan) =>
       withGuestLan(wan, (lan) => runCase({ settings, contenders, directory, wan, lan, options })),

@@ -14,7 +14,7 @@ assert(config !== undefined, 'the demo cluster names a configuration file');
 await launchAgent(
   { config, manageProcess: true },
   {
-    load: async () => ({
+    loadLibrary: async () => ({
       ...library,
       startNode: async (options) => addFakeFleet(await library.startNode(options)),
     }),

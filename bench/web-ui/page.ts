@@ -1,6 +1,6 @@
 /** Benchmarks the web UI and the replay viewer at scale. All fake data comes from `crowd.ts`. */
 
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench } from '../document.ts';
 import { benchDocument } from '../harness.ts';
@@ -31,7 +31,7 @@ export const pageBench: Bench = {
 
 async function withBrowser<T>(work: (browser: Browser) => Promise<T>): Promise<T> {
   const browser = await Browser.open();
-  return cleanedUp(
+  return withCleanUp(
     () => browser.close(),
     () => work(browser),
   );

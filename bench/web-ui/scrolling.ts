@@ -10,7 +10,7 @@ import {
   recordTimeline,
   timelineHtml,
 } from '../../sim/tools.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { sideResult } from '../harness.ts';
@@ -48,7 +48,7 @@ export async function scrollingCase(
   const html = await viewerHtml();
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-viewer-'));
   const remove = () => rmSync(directory, { recursive: true });
-  await cleanedUp(remove, async () => {
+  await withCleanUp(remove, async () => {
     const file = join(directory, 'replay.html');
     writeFileSync(file, html);
     await browser.go(pathToFileURL(file).href);

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
-import { READERS_MAX } from '../../src/agent/web-ui/live-feed.ts';
+import { FEED_CLIENTS_MAX } from '../../src/agent/web-ui/live-feed.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
@@ -26,14 +26,14 @@ export async function memoryCase({ quick, onProgress }: BenchRunOptions): Promis
   const before: number[] = [];
   const peaks: number[] = [];
   for (let run = 1; run <= (quick ? 1 : 3); run += 1) {
-    onProgress(`memory: run ${run} fills the sockets of ${READERS_MAX} readers`);
+    onProgress(`memory: run ${run} fills the sockets of ${FEED_CLIENTS_MAX} readers`);
     await withTestbed(async (testbed) => {
       before.push(anonymousBytes(testbed.pid) / MIB);
       peaks.push((await withStalledReaders(testbed, (port) => peakUntilFull(testbed, port))) / MIB);
     });
   }
   const growth = Math.max(...peaks.map((peak, run) => peak - (before[run] ?? 0)));
-  const name = `peak memory of the agent under ${READERS_MAX} deaf readers, made-up crowd`;
+  const name = `peak memory of the agent under ${FEED_CLIENTS_MAX} deaf readers, made-up crowd`;
   return {
     ...sideResult(name, 'MiB', false, peaks, [pairwise('no reader', peaks, before)]),
     targets: [atMost('MiB more, in the worst run', 16, growth)],
@@ -46,7 +46,7 @@ export function delayCase(
   { quick, onProgress }: BenchRunOptions,
 ): Promise<BenchResult> {
   return measureCase({
-    case: `a real guest moves there and back under ${READERS_MAX} deaf readers, made-up crowd`,
+    case: `a real guest moves there and back under ${FEED_CLIENTS_MAX} deaf readers, made-up crowd`,
     unit: 'ms',
     higherIsBetter: false,
     ours: { name: 'deaf readers', run: () => withStalledReaders(testbed, testbed.roundTrip) },
@@ -69,7 +69,7 @@ async function withStalledReaders<T>(
   const [cookie = ''] = login.headers.get('set-cookie')?.split(';') ?? [];
   const readers: IncomingMessage[] = [];
   try {
-    while (readers.length < READERS_MAX) {
+    while (readers.length < FEED_CLIENTS_MAX) {
       const request = get(`${origin}/events`, { headers: { cookie }, agent: false });
       const [reader] = (await once(request, 'response')) as [IncomingMessage];
       readers.push(reader);

@@ -3,9 +3,9 @@
  * web UI and lists the fake hosts and VMs.
  */
 import { fileURLToPath } from 'node:url';
-import { Carousel } from '../../src/lab/carousel.ts';
+import { RoundRobinMigrator } from '../../src/lab/carousel.ts';
 import { startDemoCluster } from '../../src/lab/cluster.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
 import { BUMP_EPOCHS_SIGNAL } from './crowd.ts';
 
@@ -32,14 +32,14 @@ export async function withTestbed<T>(work: (testbed: Testbed) => Promise<T>): Pr
     program: (node) => (node === 'a' ? CROWDED_AGENT : null),
     settings: { group: { electionMs: TIMEOUT_MS } },
   });
-  const carousel = new Carousel(cluster);
+  const carousel = new RoundRobinMigrator(cluster);
   const pid = cluster.pid('a');
   const migrate = async (): Promise<number> => {
     const { verified, totalMs } = await carousel.turn('vm', { maxDowntimeMs: TIMEOUT_MS });
     assert(verified === true, 'the memory is equal on both hosts');
     return totalMs;
   };
-  return cleanedUp(cluster.stop, async () => {
+  return withCleanUp(cluster.stop, async () => {
     await carousel.board('vm', 'a', GUEST);
     return work({
       pid,

@@ -1,7 +1,7 @@
 import { type SpawnedNode, spawnNode } from '../../src/actors/assembly/spawn.ts';
 import type { PeerAddress } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
-import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
+import { DEFAULT_MODE_CHANGE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
 import { Ledger } from '../checkers/ledger.ts';
 import { ModeChanges } from '../checkers/mode-changes.ts';
@@ -60,7 +60,10 @@ export class SimAgents {
   readonly ledger: Ledger = new Ledger();
   readonly pageWrites: PageWriteChecker = new PageWriteChecker();
   readonly nonces: Nonces = new Nonces();
-  readonly modeChanges: ModeChanges = new ModeChanges({ ...MODE_LIMITS, ...MODE_RULES });
+  readonly modeChanges: ModeChanges = new ModeChanges({
+    ...DEFAULT_MODE_CHANGE_LIMITS,
+    ...MODE_RULES,
+  });
   /** Hosts whose agent has had a disk error since it started. */
   readonly hostsWithDiskErrors: Set<SimHost> = new Set();
   readonly powerLosses: Map<SimHost, number> = new Map();

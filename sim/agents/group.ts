@@ -265,14 +265,14 @@ export function sha256(data: Uint8Array): string {
 
 /** Hashes large data as a real host does: the result comes later. */
 export function digestOf(host: SimHost): SnapshotDigest {
-  const inSlices: SnapshotDigest['inSlices'] = (parts, into, done) => {
+  const inSlices: SnapshotDigest['hashIncrementally'] = (parts, into, done) => {
     host.clock.setTimer(host.clock.nowUs() + HASHING_US, () => {
       const data = concatBytes(parts);
       into?.set(data);
       done(sha256(data));
     });
   };
-  return Object.assign((data: Uint8Array) => sha256(data), { inSlices });
+  return Object.assign((data: Uint8Array) => sha256(data), { hashIncrementally: inSlices });
 }
 
 export function randomOf(host: SimHost): Random {

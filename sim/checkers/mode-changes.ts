@@ -2,18 +2,18 @@
  * Checks that the deciding side of a link respects the rate limits on mode changes, even if the
  * network path flaps.
  */
-import type { ModeLimits } from '../../src/protocols/link/mode-governor.ts';
+import type { ModeChangeLimits } from '../../src/protocols/link/mode-governor.ts';
 import type { Finding } from '../world/violation.ts';
 
 const MINUTE_US = 60_000_000;
 
 export class ModeChanges {
-  readonly #limits: ModeLimits;
+  readonly #limits: ModeChangeLimits;
   /** The times of each link's changes in the last minute, by the clock of the host that decided. */
   readonly #links = new Map<string, readonly number[]>();
   #finding: Finding | null = null;
 
-  constructor(limits: ModeLimits) {
+  constructor(limits: ModeChangeLimits) {
     this.#limits = limits;
   }
 

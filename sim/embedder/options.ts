@@ -1,6 +1,6 @@
 /** The options of `simulateCluster`, and their validation. */
 import type * as fs from 'node:fs/promises';
-import { FENCING } from '../../src/actors/options/vm-settings.ts';
+import { FENCING_VALIDATORS } from '../../src/actors/options/vm-settings.ts';
 import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
 import type { Fencing } from '../../src/ports/vms.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -174,11 +174,12 @@ export function checkScenario<Fakes>(scenario: ClusterScenario<Fakes>): void {
   if (survivesHostLoss !== undefined) validateInput(flag, 'survivesHostLoss', survivesHostLoss);
   for (const [name, value] of Object.entries(validateInput(record, 'fencing', fencing ?? {}))) {
     const known = validateInput(
-      keyword(Object.keys(FENCING) as (keyof Fencing)[]),
+      keyword(Object.keys(FENCING_VALIDATORS) as (keyof Fencing)[]),
       'a key of fencing',
       name,
     );
-    if (value !== undefined) validateInput<unknown>(FENCING[known], `fencing.${name}`, value);
+    if (value !== undefined)
+      validateInput<unknown>(FENCING_VALIDATORS[known], `fencing.${name}`, value);
   }
   for (const [phase, us] of Object.entries(validateInput(record, 'timing', timing ?? {}))) {
     validateInput(keyword(['setUpUs', 'chaosUs', 'progressUs']), 'a key of timing', phase);

@@ -4,8 +4,8 @@
  */
 import type { Notary } from '../../src/ports/group/notary.ts';
 import { INCARNATIONS_PER_BOOT } from '../../src/protocols/membership/incarnation.ts';
-import { INTERVAL_US, Membership } from '../../src/protocols/membership/membership.ts';
-import { Rings } from '../../src/protocols/membership/rings.ts';
+import { Membership, PROBE_INTERVAL_US } from '../../src/protocols/membership/membership.ts';
+import { GossipRings } from '../../src/protocols/membership/rings.ts';
 import type {
   MembershipEffect,
   MembershipInput,
@@ -54,7 +54,7 @@ const CHANGE_EVERY_US = [2_000_000, 20_000_000] as const;
 /** The longest delay until a host learns of a log entry. */
 const LOG_DELAY_MAX_US = 1_000_000;
 /** How often the hosts' true state is sampled. */
-const WATCH_EVERY_US = INTERVAL_US / 4;
+const WATCH_EVERY_US = PROBE_INTERVAL_US / 4;
 
 export class Fleet {
   readonly world: World;
@@ -66,7 +66,7 @@ export class Fleet {
   /** How often each host has started on its present disk. */
   readonly #boots = new Map<string, number>();
   /** The rings as the log has them now. */
-  #rings: Rings;
+  #rings: GossipRings;
 
   constructor(world: World, options: Partial<FleetOptions> = {}) {
     this.world = world;
@@ -75,7 +75,7 @@ export class Fleet {
     this.records = new FleetRecords(records);
     const names = world.hosts.map(({ name }) => name);
     const inside = Math.max(2, names.length - Math.floor(names.length / OUTSIDE_SHARE));
-    this.#rings = new Rings(isSteady ? names : names.slice(0, inside));
+    this.#rings = new GossipRings(isSteady ? names : names.slice(0, inside));
     this.watch = new FleetWatch(world, this);
     world.schedule(world.nowUs, 'watch', 'fleet', null, () => this.#poll());
     if (!isSteady) this.#changeLater();
@@ -115,11 +115,11 @@ export class Fleet {
       this.watch.recordContact(host);
       step({ type: 'heard', from, message, nowUs: host.clock.nowUs() });
     });
-    const hostsAre = (rings: Rings): void => {
+    const hostsAre = (rings: GossipRings): void => {
       this.records.step(host, { type: 'hosts', hosts: rings.hosts });
       step({ type: 'hosts', rings, nowUs: host.clock.nowUs() });
     };
-    host.on<Rings>('log', hostsAre);
+    host.on<GossipRings>('log', hostsAre);
     hostsAre(this.#rings);
   }
 
@@ -201,7 +201,7 @@ export class Fleet {
     if (members.has(host) && left.length < 2) return;
     world.sometimes(members.has(host) ? 'a host left' : 'a host joined');
     if (!members.has(host)) this.watch.joined(host);
-    this.#rings = new Rings(members.has(host) ? left : [...members, host]);
+    this.#rings = new GossipRings(members.has(host) ? left : [...members, host]);
     for (const each of world.hosts) {
       if (!each.up) continue;
       each.after(world.random('fleet').below(LOG_DELAY_MAX_US), 'log', () => {

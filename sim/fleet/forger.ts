@@ -1,7 +1,7 @@
 /** Occasionally a host sends statements in another host's name, signed with its own key. */
-import { incarnationText } from '../../src/protocols/membership/incarnation.ts';
+import { incarnationSigningInput } from '../../src/protocols/membership/incarnation.ts';
 import type { MembershipMessage } from '../../src/protocols/membership/types.ts';
-import { recordText } from '../../src/protocols/sync/record-table.ts';
+import { recordBytesToSign } from '../../src/protocols/sync/record-table.ts';
 import type { RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
@@ -16,7 +16,7 @@ export function forge(world: World): void {
   if (!forger.up || forger.paused || forger.name === victim || forger.name === reader) return;
   world.sometimes('a host spoke for another');
   const { sign } = simNotary(forger.name);
-  const proof = sign(incarnationText(victim, FORGED));
+  const proof = sign(incarnationSigningInput(victim, FORGED));
   const statements = [{ member: victim, health: 'dead', incarnation: FORGED, proof } as const];
   const message: MembershipMessage = {
     type: 'news',
@@ -27,7 +27,7 @@ export function forge(world: World): void {
   };
   forger.send(`${reader}/membership`, message);
   const unsignedRecord = { host: victim, version: FORGED, body: new Uint8Array() };
-  const records = [{ ...unsignedRecord, proof: sign(recordText(unsignedRecord)), ageMs: 0 }];
+  const records = [{ ...unsignedRecord, proof: sign(recordBytesToSign(unsignedRecord)), ageMs: 0 }];
   forger.send(`${reader}/records`, {
     type: 'records',
     records,

@@ -4,7 +4,7 @@
  */
 import type { Notary } from '../../src/ports/group/notary.ts';
 import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
-import { Records, ROUND_US } from '../../src/protocols/sync/records.ts';
+import { GOSSIP_ROUND_INTERVAL_US, HostRecordGossip } from '../../src/protocols/sync/records.ts';
 import type { SimHost } from '../world/host.ts';
 import { post } from './post.ts';
 
@@ -16,7 +16,7 @@ export interface FleetRecordsOptions {
 
 export class FleetRecords {
   /** The core of each host that is up. */
-  readonly cores: Map<string, Records> = new Map();
+  readonly cores: Map<string, HostRecordGossip> = new Map();
   /** The highest version that each host has ever written. */
   readonly written: Map<string, number> = new Map();
   readonly #options: FleetRecordsOptions;
@@ -28,7 +28,7 @@ export class FleetRecords {
   boot(host: SimHost, notary: Notary, bootCount: number): void {
     const { name: self } = host;
     const random = host.random('records');
-    const core = new Records({ self, bootCount, notary, random });
+    const core = new HostRecordGossip({ self, bootCount, notary, random });
     this.cores.set(self, core);
     host.on<RecordMessage>('records', (message, from) =>
       this.step(host, { type: 'heard', from, message }),
@@ -37,9 +37,9 @@ export class FleetRecords {
     const round = (): void => {
       this.step(host, { type: 'round', body, isSignificantChange: false });
       this.written.set(self, Math.max(this.written.get(self) ?? 0, core.get(self)?.version ?? 0));
-      host.after(ROUND_US, 'round', round);
+      host.after(GOSSIP_ROUND_INTERVAL_US, 'round', round);
     };
-    host.after(random.below(ROUND_US), 'round', round);
+    host.after(random.below(GOSSIP_ROUND_INTERVAL_US), 'round', round);
   }
 
   step(host: SimHost, input: RecordInput): void {

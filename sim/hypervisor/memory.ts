@@ -1,6 +1,6 @@
 /** A guest's memory, with the kernel's dirty bit for each page. */
 
-import { keyBytes, pageKernels } from '../../src/native.ts';
+import { digestKeyBytes, pageKernels } from '../../src/native.ts';
 import {
   type DigestKey,
   type DigestRun,
@@ -75,7 +75,7 @@ export class SimMemory {
   }
 
   digest(page: number, key: DigestKey, into: Uint8Array, at: number): void {
-    const digest = pageKernels.digestPage(this.page(page), false, keyBytes(key));
+    const digest = pageKernels.digestPage(this.page(page), false, digestKeyBytes(key));
     new DataView(into.buffer, into.byteOffset).setBigUint64(at, digest, true);
   }
 

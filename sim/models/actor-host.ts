@@ -58,7 +58,7 @@ export function createSimActorHost(
       (({ reason }) => {
         if (reason === 'full') world.sometimes('a mailbox was full');
       }),
-    settle: (done) => {
+    whenIdle: (done) => {
       host.after(0, 'settled', done);
     },
   });

@@ -1,7 +1,7 @@
 /**
  * The PBFT members of one run, their Byzantine behaviours (lies), and the messages between them.
  */
-import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
+import { faultyReplicasMax } from '../../src/protocols/consensus/quorum.ts';
 import type {
   MemberId,
   Message,
@@ -47,7 +47,7 @@ export class PbftCluster {
   readonly liars: ReadonlyMap<MemberId, Lie>;
   readonly watch: PbftWatch;
   readonly mutate: PbftClusterOptions['mutate'];
-  readonly timing: Partial<PbftTiming> = { requestUs: 300_000, statusUs: 100_000 };
+  readonly timing: Partial<PbftTiming> = { requestTimeoutUs: 300_000, statusIntervalUs: 100_000 };
   readonly limits: Partial<PbftLimits>;
   readonly #world: World;
   readonly #outages: Outages;
@@ -170,7 +170,7 @@ function drawLiars(
   { lies, conspiracyPermyriad }: PbftClusterOptions,
 ): ReadonlyMap<MemberId, Lie> {
   const isConspiracy = random.chance(conspiracyPermyriad);
-  const count = faultyMax(members) + (isConspiracy ? 1 : 0);
+  const count = faultyReplicasMax(members) + (isConspiracy ? 1 : 0);
   const liars = new Map<MemberId, Lie>();
   while (liars.size < count) {
     const name = isConspiracy ? 'twin' : (lies[random.below(lies.length)] ?? 'twin');

@@ -74,7 +74,7 @@ export function simulatedSigner(own: VoterKey): Signer {
       voterKey: own,
       signature: simulatedSignature(Number(own.publicKey), statement),
     }),
-    isSigned: (statement, { voterKey, signature }) =>
+    isValidSignature: (statement, { voterKey, signature }) =>
       voterKey.certificatePem === voterKey.nodeId &&
       isSimulatedSignature({ member: Number(voterKey.publicKey), statement, signature }),
   };
@@ -101,7 +101,7 @@ function openKeys(
     const keys: OpenedKeys = {
       keyring: keyringOf(storedKeys, keep),
       bootCount: host.incarnation + 1,
-      tampered: (_, body) => [body],
+      tamperMessage: (_, body) => [body],
     };
     keep((outcome) => done(outcome.ok ? succeeded(keys) : outcome));
   });
@@ -111,12 +111,12 @@ function keyringOf(storedKeys: StoredKeys, keep: (done: Completion<void>) => voi
   const signer = simulatedSigner(storedKeys.own);
   return {
     ...signer,
-    own: storedKeys.own,
+    ownVoterKey: storedKeys.own,
     get initialVoters() {
       return storedKeys.initialVoters;
     },
     problemOf: () => null,
-    bootstrap: (voterKeys, done) => {
+    storeInitialVoters: (voterKeys, done) => {
       storedKeys.initialVoters = voterKeys;
       keep(done);
     },
@@ -125,7 +125,9 @@ function keyringOf(storedKeys: StoredKeys, keep: (done: Completion<void>) => voi
       verify: (checks, done) => {
         const valid = checks.map(({ member, statement, signature }) => {
           const voterKey = voterKeys[member - 1];
-          return voterKey !== undefined && signer.isSigned(statement, { voterKey, signature });
+          return (
+            voterKey !== undefined && signer.isValidSignature(statement, { voterKey, signature })
+          );
         });
         done(succeeded(valid));
       },

@@ -5,7 +5,6 @@
 import { createPbft } from '../../src/protocols/pbft/pbft.ts';
 import type {
   Conviction,
-  Domain,
   Effect,
   Input,
   MemberId,
@@ -15,11 +14,12 @@ import type {
   PbftLimits,
   PbftRecord,
   PbftTiming,
+  SigningDomain,
 } from '../../src/protocols/pbft/types.ts';
 import { Xoshiro } from '../world/random.ts';
 import { isSimulatedSignature, sha256, simulatedSignature } from './signing.ts';
 
-export const DOMAIN: Domain = { group: '9'.repeat(64), epoch: 1 };
+export const DOMAIN: SigningDomain = { group: '9'.repeat(64), epoch: 1 };
 
 const decoder = new TextDecoder();
 

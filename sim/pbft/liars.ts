@@ -5,10 +5,10 @@
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import { decodeStatement, encodeStatement } from '../../src/protocols/pbft/statement.ts';
 import type {
-  Body,
   MemberId,
   Message,
   Statement,
+  StatementBody,
   StatementMessage,
 } from '../../src/protocols/pbft/types.ts';
 import { type Core, DOMAIN } from './group.ts';
@@ -20,7 +20,7 @@ const NULL_DIGEST = sha256(NULL_BATCH);
 
 export function signedMessage(
   member: MemberId,
-  body: Body,
+  body: StatementBody,
   beside: Partial<StatementMessage> = {},
 ): StatementMessage {
   const statement = encodeStatement(DOMAIN, { member, body });

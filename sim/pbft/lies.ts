@@ -4,7 +4,12 @@
  */
 import { dwcp } from '#wire';
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
-import type { Body, Certificate, MemberId, Message } from '../../src/protocols/pbft/types.ts';
+import type {
+  Certificate,
+  MemberId,
+  Message,
+  StatementBody,
+} from '../../src/protocols/pbft/types.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import { ownStatement, signedMessage } from './liars.ts';
 import { sha256, simulatedSignature } from './signing.ts';
@@ -41,7 +46,7 @@ const savedCertificates = new WeakMap<LabelledStream, Map<number, Certificate>>(
 function changed(
   self: MemberId,
   message: Message,
-  change: (body: Body) => Body | null,
+  change: (body: StatementBody) => StatementBody | null,
 ): OutgoingMessages {
   const statement = ownStatement(self, message);
   const body = statement === null ? null : change(statement.body);

@@ -4,7 +4,7 @@
  * leave members with different certificates or make several views fail in a row.
  */
 import { decodeStatement } from '../../src/protocols/pbft/statement.ts';
-import type { Body, MemberId, Message } from '../../src/protocols/pbft/types.ts';
+import type { MemberId, Message, StatementBody } from '../../src/protocols/pbft/types.ts';
 import type { World } from '../world/world.ts';
 import { DOMAIN } from './group.ts';
 
@@ -16,7 +16,7 @@ export class Outages {
   readonly #world: World;
   /** For each view, the only member that still receives the dropped kind of message. */
   readonly #spared = new Map<number, MemberId>();
-  #phase: Body['type'] | null = null;
+  #phase: StatementBody['type'] | null = null;
   #untilUs = CALM_US;
 
   constructor(world: World) {

@@ -25,7 +25,7 @@ export function runTwinsCase(number: number): string | null {
     members: 4,
     seed: 1,
     latencyUs: { min: 100, max: 100 },
-    timing: { requestUs: 1_000_000, statusUs: 100_000 },
+    timing: { requestTimeoutUs: 1_000_000, statusIntervalUs: 100_000 },
   });
   const honest = group.cores.filter(({ member }) => member !== 1);
   for (const split of splitsOf(number)) {

@@ -3,7 +3,7 @@
  * usual host, network and disk faults.
  */
 
-import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
+import { faultyReplicasMax } from '../../src/protocols/consensus/quorum.ts';
 import { checkers } from '../checkers/checkers.ts';
 import { type KvInput, models } from '../checkers/models.ts';
 import { PbftCluster, type PbftClusterOptions } from '../pbft/cluster.ts';
@@ -31,7 +31,7 @@ export function byzantineScenario(change: Partial<PbftClusterOptions> = {}): Sce
   const linearizability = checkers.linearizability<unknown, KvInput, unknown>(models.kv);
   const isLost = (world: World): boolean => {
     const { liars, members } = clusterIn(world);
-    return liars.size > faultyMax(members);
+    return liars.size > faultyReplicasMax(members);
   };
   return {
     name: 'byzantine',

@@ -4,7 +4,7 @@
  */
 
 import { dwcp } from '#wire';
-import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
+import { SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
 import {
   type Completion,
   DwcpError,
@@ -18,7 +18,7 @@ import { callCatching } from '../util/steps.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from './host/system.ts';
 import type { PeerEvent } from './router.ts';
 
-interface Call {
+interface OutgoingCall {
   readonly type: 'call';
   /** Random, so that an answer to a call from before an agent restart matches no current call. */
   readonly id: string;
@@ -31,7 +31,7 @@ interface Call {
 
 export type CallsMessage =
   | PeerEvent
-  | Call
+  | OutgoingCall
   | { readonly type: 'late'; readonly id: string }
   /** A process of this VM is slow to start or exit here, but has made progress. */
   | { readonly type: 'progress'; readonly vm: string }
@@ -48,7 +48,7 @@ export interface CallDependencies {
   readonly serve: (request: unknown, done: Completion<unknown>) => void;
 }
 
-interface Follower {
+interface ProgressSubscriber {
   readonly peer: string;
   readonly id: string;
   readonly vm: unknown;
@@ -60,14 +60,16 @@ type Context = ActorContext<CallsMessage>;
  * How long to wait for a peer's answer or report of progress. It is longer than the peer waits for a
  * QEMU that hangs, and shorter than the command line's timeout of 30 s.
  */
-const ANSWER_WITHIN_MS = 25_000;
-const OPEN_MAX = 1_024;
+const ANSWER_TIMEOUT_MS = 25_000;
+const PENDING_CALLS_MAX = 1_024;
 
-export function callActor(dependencies: CallDependencies): SpawnOptions<Calls, CallsMessage> {
+export function callActor(
+  dependencies: CallDependencies,
+): SpawnOptions<PeerCallActor, CallsMessage> {
   return {
     name: 'vms',
-    mailboxLimit: OPEN_MAX,
-    initialState: () => new Calls(dependencies),
+    mailboxLimit: PENDING_CALLS_MAX,
+    initialState: () => new PeerCallActor(dependencies),
     behavior: (calls, message, context) => {
       calls.receive(message, context);
       return calls;
@@ -75,12 +77,12 @@ export function callActor(dependencies: CallDependencies): SpawnOptions<Calls, C
   };
 }
 
-class Calls {
+class PeerCallActor {
   readonly #dependencies: CallDependencies;
-  readonly #open = new Map<string, Call & { readonly sentUs: number }>();
+  readonly #pendingCalls = new Map<string, OutgoingCall & { readonly sentUs: number }>();
   /** The calls being served whose callers take reports of progress, by peer and id. */
-  readonly #followers = new Map<string, Follower>();
-  #serving = 0;
+  readonly #progressSubscribers = new Map<string, ProgressSubscriber>();
+  #incomingCallCount = 0;
 
   constructor(dependencies: CallDependencies) {
     this.#dependencies = dependencies;
@@ -99,12 +101,12 @@ class Calls {
       case 'envelope':
         return this.#onMessage(message.peer, message.envelope.body ?? new Uint8Array(), context);
       case 'progress':
-        for (const { peer, id, vm } of this.#followers.values())
+        for (const { peer, id, vm } of this.#progressSubscribers.values())
           if (vm === message.vm) this.#send(peer, { id, isProgress: true }, context);
         return;
       case 'served':
-        this.#serving -= 1;
-        this.#followers.delete(`${message.peer} ${message.id}`);
+        this.#incomingCallCount -= 1;
+        this.#progressSubscribers.delete(`${message.peer} ${message.id}`);
         return this.#send(
           message.peer,
           { id: message.id, ...answerToWire(message.outcome) },
@@ -113,36 +115,38 @@ class Calls {
     }
   }
 
-  #call(call: Call, context: Context): void {
+  #call(call: OutgoingCall, context: Context): void {
     const { id, peer, request, onProgress } = call;
-    if (this.#open.size >= OPEN_MAX) return this.#end(call, failed(tooManyCallsError()), context);
-    this.#open.set(id, { ...call, sentUs: context.nowUs() });
-    awaitAnswer(call, context);
-    const follows = onProgress && { takesProgress: true };
-    this.#send(peer, { id, requestJson: JSON.stringify(request), ...follows }, context);
+    if (this.#pendingCalls.size >= PENDING_CALLS_MAX)
+      return this.#end(call, failed(tooManyCallsError()), context);
+    this.#pendingCalls.set(id, { ...call, sentUs: context.nowUs() });
+    restartAnswerTimer(call, context);
+    const progressFlag = onProgress && { takesProgress: true };
+    this.#send(peer, { id, requestJson: JSON.stringify(request), ...progressFlag }, context);
   }
 
-  #progressed(call: Call & { readonly sentUs: number }, context: Context): void {
+  #progressed(call: OutgoingCall & { readonly sentUs: number }, context: Context): void {
     const { onProgress, sentUs } = call;
-    if (onProgress === undefined || context.nowUs() - sentUs > PROGRESS_MS_MAX * 1000) return;
-    awaitAnswer(call, context);
+    if (onProgress === undefined || context.nowUs() - sentUs > SLOW_PROCESS_WAIT_MS_MAX * 1000)
+      return;
+    restartAnswerTimer(call, context);
     context.effect(onProgress);
   }
 
   #onMessage(peer: string, body: Uint8Array, context: Context): void {
-    const wire = decode(body);
+    const wire = tryDecodeVmCall(body);
     if (wire === null) return;
     const { id, requestJson } = wire;
     if (requestJson === '') {
-      const call = this.#open.get(id);
+      const call = this.#pendingCalls.get(id);
       if (call?.peer !== peer) return;
       if (wire.isProgress) this.#progressed(call, context);
       else this.#end(call, answerFromWire(wire), context);
-    } else if (this.#serving < OPEN_MAX) {
-      this.#serving += 1;
+    } else if (this.#incomingCallCount < PENDING_CALLS_MAX) {
+      this.#incomingCallCount += 1;
       const request = readJson(requestJson);
       if (wire.takesProgress)
-        this.#followers.set(`${peer} ${id}`, { peer, id, vm: Object(request).vm });
+        this.#progressSubscribers.set(`${peer} ${id}`, { peer, id, vm: Object(request).vm });
       const done = context.completion<unknown>((outcome) => ({
         type: 'served',
         id,
@@ -155,14 +159,14 @@ class Calls {
     }
   }
 
-  #giveUp(isMeant: (call: Call) => boolean, context: Context): void {
-    for (const call of [...this.#open.values()].filter(isMeant)) {
+  #giveUp(shouldFail: (call: OutgoingCall) => boolean, context: Context): void {
+    for (const call of [...this.#pendingCalls.values()].filter(shouldFail)) {
       this.#end(call, failed(noAnswerError(call.peer)), context);
     }
   }
 
-  #end({ id, done }: Call, outcome: Outcome<unknown>, context: Context): void {
-    this.#open.delete(id);
+  #end({ id, done }: OutgoingCall, outcome: Outcome<unknown>, context: Context): void {
+    this.#pendingCalls.delete(id);
     context.cancelTimer(id);
     context.effect(() => done(outcome));
   }
@@ -172,7 +176,10 @@ class Calls {
   }
 }
 
-function awaitAnswer({ id, timeoutMs = ANSWER_WITHIN_MS }: Call, context: Context): void {
+function restartAnswerTimer(
+  { id, timeoutMs = ANSWER_TIMEOUT_MS }: OutgoingCall,
+  context: Context,
+): void {
   context.setTimer(id, context.nowUs() + timeoutMs * 1000, { type: 'late', id });
 }
 
@@ -193,7 +200,7 @@ export function tellOrFail<M>(actor: ActorRef<M>, message: M, done: Completion<n
   if (actor.tell(message) !== 'accepted') done(failed(tooManyCallsError()));
 }
 
-function decode(body: Uint8Array): dwcp.VmCall | null {
+function tryDecodeVmCall(body: Uint8Array): dwcp.VmCall | null {
   try {
     return dwcp.VmCall.decode(body);
   } catch {

@@ -18,7 +18,7 @@ export interface Protocol {
    * The first segment of the destination path in this protocol's messages, by which they are routed
    * to its actor.
    */
-  readonly prefix: string;
+  readonly routePrefix: string;
   /**
    * Announced in each link's hello. `linkUp` lists it if the peer announced it too, which tells the
    * protocol that the peer will not drop its messages.
@@ -60,7 +60,7 @@ export interface ProtocolGroup {
   readonly bootCount: number;
   /** Empty until this host knows its cluster. */
   readonly hosts: () => readonly string[];
-  readonly onHosts: (listener: () => void) => void;
+  readonly onHostsChanged: (listener: () => void) => void;
   /** Names the hosts to which this host must always keep a link. */
   readonly setNeighbours: (hosts: readonly string[]) => void;
   /** False if neither the options nor the log name `host`, once this host has caught up. */

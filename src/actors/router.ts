@@ -56,7 +56,7 @@ export class Router implements ActorRef<LinkReport> {
    * host lacks.
    */
   #dispatch(event: PeerEvent & { type: 'envelope' }): TellResult {
-    const route = this.#routes.get(protocolOf(event.envelope));
+    const route = this.#routes.get(routePrefixOf(event.envelope));
     const tellResult = route?.ref.tell(event) ?? 'accepted';
     return route?.whenFull === 'wait' ? tellResult : 'accepted';
   }
@@ -70,7 +70,7 @@ export function discardingActor(): ActorRef<LinkReport> {
   return { path: '/nobody', incarnation: 0, tell: () => 'accepted' };
 }
 
-function protocolOf({ to }: dwcp.IEnvelope): string {
+function routePrefixOf({ to }: dwcp.IEnvelope): string {
   const path = to ?? '';
   const end = path.indexOf('/');
   return end < 0 ? path : path.slice(0, end);

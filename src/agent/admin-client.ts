@@ -30,14 +30,19 @@ import type {
 import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
 import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
 import type { HostPort } from '../ports/transport.ts';
-import { PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
+import { SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { downloadBackup, uploadBackup } from './admin/backup.ts';
 import { fromGrpcError } from './admin/error.ts';
 import { membersFromWire } from './admin/group-wire.ts';
 import { omitEmpty, type Sendable } from './admin/messages.ts';
-import { adminMethods, type Request, type Response, type UnaryName } from './admin/methods.ts';
+import {
+  adminMethods,
+  type Request,
+  type Response,
+  type UnaryMethodName,
+} from './admin/methods.ts';
 import {
   migrateRequestToWire,
   migrationFromWire,
@@ -56,17 +61,17 @@ import { type AgentStatus, guestFromWire, statusFromWire } from './admin/status-
 import { clientCredentials } from './admin/tls.ts';
 import type { ClusterVm } from './inventory.ts';
 
-const ANSWER_WITHIN_MS = 30_000;
-const PROBE_EVERY_MS = 10_000;
+const CALL_TIMEOUT_MS = 30_000;
+const LIVENESS_PROBE_INTERVAL_MS = 10_000;
 /** The agent follows a slow process itself. The rest covers other steps, such as a trial of QEMU. */
-const PROCESS_WITHIN_MS = PROGRESS_MS_MAX + 120_000;
+const SLOW_CALL_TIMEOUT_MS = SLOW_PROCESS_WAIT_MS_MAX + 120_000;
 /** A restore or a confirmation may write thousands of definitions. The agent bounds each write. */
-const ALL_VMS_WITHIN_MS = 600_000;
+const BULK_RECOVERY_TIMEOUT_MS = 600_000;
 /**
  * The size limit of a reply. gRPC's default of 4 MiB is too small, because lists grow with the
  * cluster.
  */
-const ANSWER_BYTES_MAX = 256 * 2 ** 20;
+const REPLY_BYTES_MAX = 256 * 2 ** 20;
 
 export interface AdminClientOptions {
   readonly address: HostPort;
@@ -90,7 +95,7 @@ export class AdminClient {
         // Certificates contain dwcp node ids and not DNS names, so `checkServerIdentity` below does
         // the name check.
         'grpc.ssl_target_name_override': 'dwcp',
-        'grpc.max_receive_message_length': ANSWER_BYTES_MAX,
+        'grpc.max_receive_message_length': REPLY_BYTES_MAX,
       },
     );
   }
@@ -251,10 +256,10 @@ export class AdminClient {
   }
 
   async recovery<O extends RecoveryOrder>(order: O): Promise<RecoveryAnswer<O['type']>> {
-    const withinMs = ['restore', 'confirm'].includes(order.type)
-      ? ALL_VMS_WITHIN_MS
-      : ANSWER_WITHIN_MS;
-    const deadline = Date.now() + withinMs;
+    const timeoutMs = ['restore', 'confirm'].includes(order.type)
+      ? BULK_RECOVERY_TIMEOUT_MS
+      : CALL_TIMEOUT_MS;
+    const deadline = Date.now() + timeoutMs;
     try {
       if (order.type === 'backup') return (await downloadBackup(this.#client, deadline)) as never;
       if (order.type === 'restore')
@@ -264,7 +269,7 @@ export class AdminClient {
       if (!isOlderAgent) throw fromGrpcError(error as ServiceError, this.#address);
     }
     const request = { json: JSON.stringify(order) };
-    return JSON.parse((await this.call('orderRecovery', request, withinMs)).json);
+    return JSON.parse((await this.call('orderRecovery', request, timeoutMs)).json);
   }
 
   async plans(): Promise<readonly Plan[]> {
@@ -288,15 +293,18 @@ export class AdminClient {
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationProgress | MigrationReceipt> {
     return new Promise((resolve, reject) => {
-      const leaving = new AbortController();
+      const stopFollowing = new AbortController();
       const handleProgress = (progress: MigrationProgress): void => {
-        if (leaving.signal.aborted) return;
+        if (stopFollowing.signal.aborted) return;
         if (!progress.hold?.isHolding) return onProgress(progress);
         resolve(progress);
-        leaving.abort();
+        stopFollowing.abort();
       };
       const request = migrateRequestToWire(guest, { ...options, hold: true });
-      this.#follow('migrateHeld', request, handleProgress, leaving.signal).then(resolve, reject);
+      this.#follow('migrateHeld', request, handleProgress, stopFollowing.signal).then(
+        resolve,
+        reject,
+      );
     });
   }
 
@@ -339,23 +347,26 @@ export class AdminClient {
   }
 
   /** Waits for a VM to start or exit, for as long as the agent answers other calls. */
-  #callSlow<M extends UnaryName>(method: M, request: Sendable<Request<M>>): Promise<Response<M>> {
-    const silence = new AbortController();
-    const probe = (): unknown => this.migrations().catch((error) => silence.abort(error));
-    const probes = setInterval(probe, PROBE_EVERY_MS);
-    const answer = this.call(method, request, PROCESS_WITHIN_MS, silence.signal);
-    return answer.finally(() => clearInterval(probes));
+  #callSlow<M extends UnaryMethodName>(
+    method: M,
+    request: Sendable<Request<M>>,
+  ): Promise<Response<M>> {
+    const agentUnresponsive = new AbortController();
+    const probe = (): unknown => this.migrations().catch((error) => agentUnresponsive.abort(error));
+    const probeTimer = setInterval(probe, LIVENESS_PROBE_INTERVAL_MS);
+    const answer = this.call(method, request, SLOW_CALL_TIMEOUT_MS, agentUnresponsive.signal);
+    return answer.finally(() => clearInterval(probeTimer));
   }
 
   /** Calls any RPC that does not stream. The methods above add conversions and longer timeouts. */
-  call<M extends UnaryName>(
+  call<M extends UnaryMethodName>(
     method: M,
     request: Sendable<Request<M>>,
-    withinMs: number = ANSWER_WITHIN_MS,
+    timeoutMs: number = CALL_TIMEOUT_MS,
     signal?: AbortSignal,
   ): Promise<Response<M>> {
     const { path, requestSerialize, responseDeserialize } = adminMethods[method];
-    const deadline = Date.now() + withinMs;
+    const deadline = Date.now() + timeoutMs;
     return new Promise((resolve, reject) => {
       const call = this.#client.makeUnaryRequest(
         path,

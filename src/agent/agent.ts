@@ -7,11 +7,11 @@ import type { Logger } from 'pino';
 import type { DwcpNode, GuestHandle, StartNodeOptions } from '../api.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { DwcpError } from '../util/errors.ts';
-import { Migrations } from './admin/forwarding.ts';
+import { MigrationForwarder } from './admin/forwarding.ts';
 import { type AdminService, startAdminService } from './admin/service.ts';
-import { orderAdoptedUnits } from './adopted-units.ts';
+import { delayAdoptedUnitStops } from './adopted-units.ts';
 import type { AgentConfig } from './config.ts';
-import { logQuorum } from './health.ts';
+import { logQuorumChanges } from './health.ts';
 import { logEvents } from './log/events.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
@@ -42,12 +42,12 @@ export async function runAgent(
   logEvents(node, dependencies.logger);
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
-  let leaveFlagsFile = () => {};
-  const stopLoggingQuorum = logQuorum(node, dependencies.logger);
+  let stopFollowingFlags = () => {};
+  const stopLoggingQuorum = logQuorumChanges(node, dependencies.logger);
   let stopping: Promise<void> | null = null;
   const stop = () => {
     stopping ??= (async () => {
-      leaveFlagsFile();
+      stopFollowingFlags();
       stopLoggingQuorum();
       admin?.close();
       await metrics?.close();
@@ -57,16 +57,16 @@ export async function runAgent(
   };
   try {
     const { flagsFile } = config;
-    if (flagsFile) leaveFlagsFile = followFlagsFile(flagsFile, node.flags, dependencies.logger);
+    if (flagsFile) stopFollowingFlags = followFlagsFile(flagsFile, node.flags, dependencies.logger);
     const { listen, operators } = config.admin;
     const { makeGuest } = dependencies;
     const access = new PageAccess();
     const openPage = (operator: string, isRevoked: () => boolean): string => {
       const { host } = config.metrics.listen;
-      const reached = host === '0.0.0.0' ? 'localhost' : host;
-      return `http://${reached}:${metrics?.port}/#t=${access.invite(operator, isRevoked)}`;
+      const urlHost = host === '0.0.0.0' ? 'localhost' : host;
+      return `http://${urlHost}:${metrics?.port}/#t=${access.invite(operator, isRevoked)}`;
     };
-    const migrations = new Migrations(node);
+    const migrations = new MigrationForwarder(node);
     const adminOptions = {
       operators,
       migrations,
@@ -81,8 +81,8 @@ export async function runAgent(
       logger: dependencies.logger,
       ...adminOptions,
     });
-    followIdentity(node, credentials, dependencies.logger);
-    orderAdoptedUnits(node, dependencies.logger);
+    followCertificateReloads(node, credentials, dependencies.logger);
+    delayAdoptedUnitStops(node, dependencies.logger);
     metrics = await startMetricsServer(node, config.metrics.listen, {
       hosts: config.metrics.hosts,
       logger: dependencies.logger,
@@ -102,7 +102,7 @@ export async function runAgent(
  * Reloads the admin service's certificates whenever the node reloads its own, so that operators and
  * peers are checked against the same CRL.
  */
-function followIdentity(node: DwcpNode, credentials: Credentials, logger: Logger): void {
+function followCertificateReloads(node: DwcpNode, credentials: Credentials, logger: Logger): void {
   node.events$.subscribe((event) => {
     if (event.type !== 'identity') return;
     try {

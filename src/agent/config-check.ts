@@ -7,7 +7,7 @@ import { checkCertificateNodeId } from '../actors/assembly/start.ts';
 import { acceptNodeOptions } from '../actors/options/accept.ts';
 import { acceptRules } from '../actors/rollout/forms.ts';
 import { Credentials } from '../identity/credentials.ts';
-import { expiringSoon } from '../identity/expiry.ts';
+import { expiryWarnings } from '../identity/expiry.ts';
 import { nodeOptions } from './agent.ts';
 import type { AgentConfig } from './config.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
@@ -21,5 +21,5 @@ export function checkConfig(config: AgentConfig): readonly string[] {
     const stopFollowing = followFlagsFile(config.flagsFile, { setRules: acceptRules }, logger);
     stopFollowing();
   }
-  return expiringSoon(credentials);
+  return expiryWarnings(credentials);
 }

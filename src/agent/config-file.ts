@@ -3,21 +3,21 @@ import { existsSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 
 export const DEFAULT_CONFIG_FILE = '/etc/dwcp/agent.yaml';
-export const CONFIG_DEFAULTS: string = `default: $DWCP_CONFIG, or ${DEFAULT_CONFIG_FILE}`;
+export const CONFIG_DEFAULT_HELP: string = `default: $DWCP_CONFIG, or ${DEFAULT_CONFIG_FILE}`;
 
 /** Where the configuration is, or is to be written. */
-export function configPath(given: string | undefined): string {
-  return given ?? (process.env['DWCP_CONFIG'] || DEFAULT_CONFIG_FILE);
+export function configPath(givenPath: string | undefined): string {
+  return givenPath ?? (process.env['DWCP_CONFIG'] || DEFAULT_CONFIG_FILE);
 }
 
 /** Null if nothing names a file, and this host has none at the default path. */
-export function findConfigFile(given: string | undefined): string | null {
-  const path = configPath(given);
-  return given !== undefined || path !== DEFAULT_CONFIG_FILE || existsSync(path) ? path : null;
+export function findConfigFile(givenPath: string | undefined): string | null {
+  const path = configPath(givenPath);
+  return givenPath !== undefined || path !== DEFAULT_CONFIG_FILE || existsSync(path) ? path : null;
 }
 
-export function configFileOf(given: string | undefined): string {
-  const file = findConfigFile(given);
+export function requireConfigFile(givenPath: string | undefined): string {
+  const file = findConfigFile(givenPath);
   if (file !== null) return file;
   throw new DwcpError('ERR_DWCP_USAGE', `this host has no ${DEFAULT_CONFIG_FILE}`, {
     hint: 'Set it up with "dwcp init" or "dwcp join TOKEN", or name its configuration file with --config or DWCP_CONFIG.',

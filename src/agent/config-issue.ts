@@ -13,16 +13,16 @@ export function explainIssue(
   document: unknown,
 ): ConfigIssue {
   const path = issue.path.join('.');
-  const at = path === '' ? 'the top level' : path;
+  const location = path === '' ? 'the top level' : path;
   if (issue.code === 'unrecognized_keys') {
     const keys = issue.keys.map((key) => [...issue.path, key].join('.')).join(', ');
     return {
       message: `unknown key ${keys}`,
-      hint: `Allowed at ${at}: ${allowedKeys(schema, issue.path)}.`,
+      hint: `Allowed at ${location}: ${allowedKeys(schema, issue.path)}.`,
     };
   }
-  const value = issue.path.reduce<unknown>((level, key) => {
-    return (level as Readonly<Record<PropertyKey, unknown>> | undefined)?.[key];
+  const value = issue.path.reduce<unknown>((current, key) => {
+    return (current as Readonly<Record<PropertyKey, unknown>> | undefined)?.[key];
   }, document);
   const isSecret = issue.code === 'custom' && issue.params?.['isSecret'] === true;
   const message = describeInvalid(path, value, isSecret);
@@ -48,19 +48,20 @@ function describeAllowedValues(issue: z.core.$ZodIssue): string {
 }
 
 function allowedKeys(schema: z.ZodType, path: readonly PropertyKey[]): string {
-  let level: unknown = schema;
+  let current: unknown = schema;
   for (const key of path) {
-    level = unwrap(level);
-    if (level instanceof z.ZodArray) level = level.element;
-    else if (level instanceof z.ZodObject) level = level.shape[String(key)];
+    current = unwrapDefaults(current);
+    if (current instanceof z.ZodArray) current = current.element;
+    else if (current instanceof z.ZodObject) current = current.shape[String(key)];
   }
-  level = unwrap(level);
-  return level instanceof z.ZodObject ? Object.keys(level.shape).join(', ') : 'nothing';
+  current = unwrapDefaults(current);
+  return current instanceof z.ZodObject ? Object.keys(current.shape).join(', ') : 'nothing';
 }
 
 /** Strips the default-value wrappers from a schema. */
-export function unwrap(schema: unknown): unknown {
-  let level = schema;
-  while (level instanceof z.ZodDefault || level instanceof z.ZodPrefault) level = level.unwrap();
-  return level;
+export function unwrapDefaults(schema: unknown): unknown {
+  let current = schema;
+  while (current instanceof z.ZodDefault || current instanceof z.ZodPrefault)
+    current = current.unwrap();
+  return current;
 }

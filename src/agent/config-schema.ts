@@ -1,10 +1,15 @@
 /** The schema of an agent's configuration. Every validation error names the allowed values. */
 
 import { z } from 'zod';
-import { GROUP, HOST_LIMITS, MODE_RULES, NODE_VALIDATORS } from '../actors/options/accept.ts';
-import { FENCING, SHUTDOWN } from '../actors/options/vm-settings.ts';
+import {
+  GROUP_VALIDATORS,
+  HOST_LIMIT_VALIDATORS,
+  MODE_RULE_VALIDATORS,
+  NODE_VALIDATORS,
+} from '../actors/options/accept.ts';
+import { FENCING_VALIDATORS, SHUTDOWN_VALIDATORS } from '../actors/options/vm-settings.ts';
 import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
-import { NETWORK } from '../hypervisors/qemu/network/settings-validators.ts';
+import { NETWORK_VALIDATORS } from '../hypervisors/qemu/network/settings-validators.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import {
@@ -16,9 +21,9 @@ import type { LinkMode } from '../ports/link-mode.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownSettings } from '../ports/shutdown.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import {
-  ALLOWED_DIRECTORIES,
+  DEFAULT_ALLOWED_DIRECTORIES,
+  DEFAULT_DIRECT_UNDER_KVM,
   DEFAULT_NETWORK,
-  DIRECT_UNDER_KVM,
   type NetworkSettings,
   type QemuBinary,
 } from '../ports/vmm/host.ts';
@@ -124,28 +129,30 @@ export type LogFormat = (typeof LOG_FORMATS)[number];
 const { maxBandwidth: rate } = NODE_VALIDATORS;
 
 /** YAML reads `rack: 1` as a number, and `ssd: true` as a boolean. */
-const asText = (value: unknown): unknown =>
+const scalarAsText = (value: unknown): unknown =>
   Number.isInteger(value) || typeof value === 'boolean' ? String(value) : value;
-const label = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-", at most 100');
+const labelSchema = z
+  .string()
+  .regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-", at most 100');
 
-const accounts = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
+const accountsSchema = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
 
 const cacheBytes = byteAmount('a size from 1MiB to 16TiB, such as 4GiB', {
   min: 2 ** 20,
   max: 2 ** 44,
 });
 
-const modeRules = z
+const modeRulesSchema = z
   .strictObject({
-    nearMs: schemaFromValidator(MODE_RULES.nearMs).default(10),
-    farMs: schemaFromValidator(MODE_RULES.farMs).default(50),
-    wideBytesPerSec: schemaFromValidator(MODE_RULES.wideBytesPerSec).default(125_000_000),
-    hysteresis: schemaFromValidator(MODE_RULES.hysteresis).default(0.2),
-    confidence: schemaFromValidator(MODE_RULES.confidence).default(0.7),
-    samples: schemaFromValidator(MODE_RULES.samples).default(10),
-    minStayMs: schemaFromValidator(MODE_RULES.minStayMs).default(60_000),
-    coolDownMs: schemaFromValidator(MODE_RULES.coolDownMs).default(30_000),
-    maxPerMinute: schemaFromValidator(MODE_RULES.maxPerMinute).default(2),
+    nearMs: schemaFromValidator(MODE_RULE_VALIDATORS.nearMs).default(10),
+    farMs: schemaFromValidator(MODE_RULE_VALIDATORS.farMs).default(50),
+    wideBytesPerSec: schemaFromValidator(MODE_RULE_VALIDATORS.wideBytesPerSec).default(125_000_000),
+    hysteresis: schemaFromValidator(MODE_RULE_VALIDATORS.hysteresis).default(0.2),
+    confidence: schemaFromValidator(MODE_RULE_VALIDATORS.confidence).default(0.7),
+    samples: schemaFromValidator(MODE_RULE_VALIDATORS.samples).default(10),
+    minStayMs: schemaFromValidator(MODE_RULE_VALIDATORS.minStayMs).default(60_000),
+    coolDownMs: schemaFromValidator(MODE_RULE_VALIDATORS.coolDownMs).default(30_000),
+    maxPerMinute: schemaFromValidator(MODE_RULE_VALIDATORS.maxPerMinute).default(2),
   })
   .refine((rules) => rules.nearMs <= rules.farMs, {
     path: ['farMs'],
@@ -170,43 +177,47 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     .strictObject({
       voters: z.array(schemaFromValidator(nodeId)).max(255).default([]),
       join: z.boolean().default(false),
-      electionMs: schemaFromValidator(GROUP.electionMs).default(NODE_DEFAULTS.electionMs),
-      consensus: schemaFromValidator(GROUP.consensus).default('raft'),
-      trust: schemaFromValidator(GROUP.trust).default('all'),
-      quarantineAt: schemaFromValidator(GROUP.quarantineAt).default(0),
+      electionMs: schemaFromValidator(GROUP_VALIDATORS.electionMs).default(
+        NODE_DEFAULTS.electionMs,
+      ),
+      consensus: schemaFromValidator(GROUP_VALIDATORS.consensus).default('raft'),
+      trust: schemaFromValidator(GROUP_VALIDATORS.trust).default('all'),
+      quarantineAt: schemaFromValidator(GROUP_VALIDATORS.quarantineAt).default(0),
     })
     .prefault({}),
   dataDir: schemaFromValidator(path),
-  labels: z.record(label, z.preprocess(asText, label)).default({}),
+  labels: z.record(labelSchema, z.preprocess(scalarAsText, labelSchema)).default({}),
   memoryOvercommit: schemaFromValidator(NODE_VALIDATORS.memoryOvercommit).default(1),
   placement: z
     .strictObject({
-      memoryBytes: schemaFromValidator(HOST_LIMITS.memoryBytes).default(0),
-      cpus: schemaFromValidator(HOST_LIMITS.cpus).default(0),
-      uplinkBytesPerSec: schemaFromValidator(HOST_LIMITS.uplinkBytesPerSec).default(0),
-      reserve: schemaFromValidator(HOST_LIMITS.reserve).default(false),
+      memoryBytes: schemaFromValidator(HOST_LIMIT_VALIDATORS.memoryBytes).default(0),
+      cpus: schemaFromValidator(HOST_LIMIT_VALIDATORS.cpus).default(0),
+      uplinkBytesPerSec: schemaFromValidator(HOST_LIMIT_VALIDATORS.uplinkBytesPerSec).default(0),
+      reserve: schemaFromValidator(HOST_LIMIT_VALIDATORS.reserve).default(false),
     })
     .prefault({}),
   fencing: z
     .strictObject({
-      command: schemaFromValidator(FENCING.command).default([]),
-      afterMs: schemaFromValidator(FENCING.afterMs).default(NO_FENCING.afterMs),
-      timeoutMs: schemaFromValidator(FENCING.timeoutMs).default(NO_FENCING.timeoutMs),
-      shutdownMs: schemaFromValidator(FENCING.shutdownMs).default(NO_FENCING.shutdownMs),
-      hosts: schemaFromValidator(FENCING.hosts).default({}),
-      monitorMs: schemaFromValidator(FENCING.monitorMs).default(NO_FENCING.monitorMs),
+      command: schemaFromValidator(FENCING_VALIDATORS.command).default([]),
+      afterMs: schemaFromValidator(FENCING_VALIDATORS.afterMs).default(NO_FENCING.afterMs),
+      timeoutMs: schemaFromValidator(FENCING_VALIDATORS.timeoutMs).default(NO_FENCING.timeoutMs),
+      shutdownMs: schemaFromValidator(FENCING_VALIDATORS.shutdownMs).default(NO_FENCING.shutdownMs),
+      hosts: schemaFromValidator(FENCING_VALIDATORS.hosts).default({}),
+      monitorMs: schemaFromValidator(FENCING_VALIDATORS.monitorMs).default(NO_FENCING.monitorMs),
     })
     .prefault({}),
   shutdown: z
     .strictObject({
-      vms: schemaFromValidator(SHUTDOWN.vms).default(DEFAULT_SHUTDOWN.vms),
-      timeoutMs: schemaFromValidator(SHUTDOWN.timeoutMs).default(DEFAULT_SHUTDOWN.timeoutMs),
+      vms: schemaFromValidator(SHUTDOWN_VALIDATORS.vms).default(DEFAULT_SHUTDOWN.vms),
+      timeoutMs: schemaFromValidator(SHUTDOWN_VALIDATORS.timeoutMs).default(
+        DEFAULT_SHUTDOWN.timeoutMs,
+      ),
     })
     .prefault({}),
   network: z
     .strictObject({
-      allow: schemaFromValidator(NETWORK.allow).default(DEFAULT_NETWORK.allow),
-      hook: schemaFromValidator(NETWORK.hook).default(DEFAULT_NETWORK.hook),
+      allow: schemaFromValidator(NETWORK_VALIDATORS.allow).default(DEFAULT_NETWORK.allow),
+      hook: schemaFromValidator(NETWORK_VALIDATORS.hook).default(DEFAULT_NETWORK.hook),
     })
     .prefault({}),
   identity: z.strictObject({
@@ -248,7 +259,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
   link: z
     .strictObject({
       mode: schemaFromValidator(NODE_VALIDATORS.linkMode).default(NODE_DEFAULTS.linkMode),
-      modeRules: modeRules.prefault({}),
+      modeRules: modeRulesSchema.prefault({}),
       streams: schemaFromValidator(NODE_VALIDATORS.streams).default(NODE_DEFAULTS.streams),
       threads: schemaFromValidator(NODE_VALIDATORS.threads).default('auto'),
       chunkBytes: schemaFromValidator(NODE_VALIDATORS.chunkBytes).default(NODE_DEFAULTS.chunkBytes),
@@ -280,7 +291,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
         NODE_DEFAULTS.resumeGraceMs,
       ),
       allowPostcopy: schemaFromValidator(flag).default(false),
-      directUnderKvm: schemaFromValidator(flag).default(DIRECT_UNDER_KVM),
+      directUnderKvm: schemaFromValidator(flag).default(DEFAULT_DIRECT_UNDER_KVM),
       diskReferences: schemaFromValidator(flag).default(true),
       maxCpuPercent: schemaFromValidator(NODE_VALIDATORS.maxCpuPercent).default(0),
       maxBandwidth: schemaFromValidator(rate).default(0),
@@ -297,12 +308,12 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       env: z.record(z.string(), z.string()).default({}),
       allow: z
         .strictObject({
-          users: accounts.nullable().default(null),
-          groups: accounts.nullable().default(null),
+          users: accountsSchema.nullable().default(null),
+          groups: accountsSchema.nullable().default(null),
           directories: z
             .array(z.string().regex(/^\//, 'an absolute path'))
             .max(100)
-            .default([...ALLOWED_DIRECTORIES]),
+            .default([...DEFAULT_ALLOWED_DIRECTORIES]),
           paths: z
             .array(z.string().regex(/^\//, 'an absolute path'))
             .max(1000)
@@ -355,8 +366,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
  */
 function schemaFromValidator<T>(validator: Validator<T>): z.ZodType<T> {
   return z.unknown().transform((value, context): T => {
-    const read = validator.read(value);
-    if (read !== null) return read;
+    const validated = validator.read(value);
+    if (validated !== null) return validated;
     context.addIssue({
       code: 'custom',
       message: validator.allowed,

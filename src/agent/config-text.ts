@@ -29,15 +29,15 @@ function encodingOf([first, second, third, fourth]: Uint8Array): string {
 }
 
 function describeInvalidUtf8(bytes: Uint8Array): string {
-  const valid = new TextDecoder('utf-8').decode(bytes).split('\uFFFD', 1)[0] ?? '';
-  return `line ${valid.split('\n').length} has a character that is not UTF-8`;
+  const validPrefix = new TextDecoder('utf-8').decode(bytes).split('\uFFFD', 1)[0] ?? '';
+  return `line ${validPrefix.split('\n').length} has a character that is not UTF-8`;
 }
 
 /** Drops null values. YAML yields null for a bare key, such as a section whose keys are all commented out. */
-export function withoutEmpty(document: Record<string, unknown>): Record<string, unknown> {
+export function withoutNullValues(document: Record<string, unknown>): Record<string, unknown> {
   const entries = Object.entries(document).filter(([, value]) => value !== null);
   return Object.fromEntries(
-    entries.map(([key, value]) => [key, isMap(value) ? withoutEmpty(value) : value]),
+    entries.map(([key, value]) => [key, isMap(value) ? withoutNullValues(value) : value]),
   );
 }
 
@@ -46,24 +46,24 @@ function isMap(value: unknown): value is Record<string, unknown> {
 }
 
 /** `dwcp init` writes these sections, and scripts that are older than that append their own. */
-const REPEATABLE = ['log', 'libvirt'];
+const REPEATABLE_SECTIONS = ['log', 'libvirt'];
 
 /** Parses YAML, in which a later section of a repeatable name overrides single keys of the first. */
 export function parseConfigYaml(text: string): unknown {
   const document = parseDocument(text, {
-    uniqueKeys: (one, other) => `${one}` === `${other}` && !REPEATABLE.includes(`${one}`),
+    uniqueKeys: (one, other) => `${one}` === `${other}` && !REPEATABLE_SECTIONS.includes(`${one}`),
   });
   if (document.errors.length > 0) throw document.errors[0];
-  if (document.contents instanceof YAMLMap) mergeRepeated(document.contents);
+  if (document.contents instanceof YAMLMap) mergeRepeatedSections(document.contents);
   return document.toJS();
 }
 
-function mergeRepeated(map: YAMLMap): void {
+function mergeRepeatedSections(map: YAMLMap): void {
   for (const pair of map.items.splice(0)) {
     const earlierEntry = map.get(pair.key);
     if (earlierEntry instanceof YAMLMap && pair.value instanceof YAMLMap) {
       earlierEntry.items.push(...pair.value.items);
-      mergeRepeated(earlierEntry);
+      mergeRepeatedSections(earlierEntry);
     } else map.add(pair, true);
   }
 }

@@ -6,9 +6,9 @@ import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
 import { DwcpError } from '../util/errors.ts';
-import { explainIssue, unwrap } from './config-issue.ts';
+import { explainIssue, unwrapDefaults } from './config-issue.ts';
 import { type AgentConfig, agentConfigSchema } from './config-schema.ts';
-import { decodeConfigText, parseConfigYaml, withoutEmpty } from './config-text.ts';
+import { decodeConfigText, parseConfigYaml, withoutNullValues } from './config-text.ts';
 
 export type { AgentConfig } from './config-schema.ts';
 
@@ -22,19 +22,21 @@ export function loadAgentConfig(
   environment: NodeJS.ProcessEnv = process.env,
 ): AgentConfig {
   const config = parseAgentConfig(readConfigFile(file), environment, file);
-  const base = dirname(resolve(file));
+  const configDirectory = dirname(resolve(file));
   const { certFile, keyFile, caFile, revokedFile, crlFile } = config.identity;
   return {
     ...config,
-    dataDir: resolve(base, config.dataDir),
-    ...(config.flagsFile === undefined ? {} : { flagsFile: resolve(base, config.flagsFile) }),
+    dataDir: resolve(configDirectory, config.dataDir),
+    ...(config.flagsFile === undefined
+      ? {}
+      : { flagsFile: resolve(configDirectory, config.flagsFile) }),
     identity: {
       ...config.identity,
-      certFile: resolve(base, certFile),
-      keyFile: resolve(base, keyFile),
-      caFile: resolve(base, caFile),
-      ...(revokedFile === undefined ? {} : { revokedFile: resolve(base, revokedFile) }),
-      ...(crlFile === undefined ? {} : { crlFile: resolve(base, crlFile) }),
+      certFile: resolve(configDirectory, certFile),
+      keyFile: resolve(configDirectory, keyFile),
+      caFile: resolve(configDirectory, caFile),
+      ...(revokedFile === undefined ? {} : { revokedFile: resolve(configDirectory, revokedFile) }),
+      ...(crlFile === undefined ? {} : { crlFile: resolve(configDirectory, crlFile) }),
     },
   };
 }
@@ -45,7 +47,7 @@ export function parseAgentConfig(
   source: string,
 ): AgentConfig {
   const document = parseDocument(text, source);
-  applyEnvironment(document, environment);
+  applyEnvOverrides(document, environment);
   const result = agentConfigSchema.safeParse(document);
   if (!result.success) {
     const issues = result.error.issues.map((issue) =>
@@ -57,7 +59,7 @@ export function parseAgentConfig(
       { hint: issues.map((issue) => issue.hint).join(' ') },
     );
   }
-  refuseDuplicates(result.data, source);
+  refuseDuplicateHostIds(result.data, source);
   checkVotersAreKnown(result.data, source);
   return result.data;
 }
@@ -100,14 +102,17 @@ function parseDocument(text: string, source: string): Record<string, unknown> {
       },
     );
   }
-  return withoutEmpty(document as Record<string, unknown>);
+  return withoutNullValues(document as Record<string, unknown>);
 }
 
 /**
  * Applies the `DWCP_` variable of each configuration key. Values are parsed as YAML, so that `8`
  * becomes a number.
  */
-function applyEnvironment(document: Record<string, unknown>, environment: NodeJS.ProcessEnv): void {
+function applyEnvOverrides(
+  document: Record<string, unknown>,
+  environment: NodeJS.ProcessEnv,
+): void {
   for (const keys of leafPaths()) {
     const text = environment[variableName(keys)];
     if (text === undefined) continue;
@@ -124,7 +129,7 @@ function applyEnvironment(document: Record<string, unknown>, environment: NodeJS
 }
 
 /** The names of the variables in `environment` that override a configuration key. */
-export function overridesIn(environment: NodeJS.ProcessEnv): readonly string[] {
+export function overridingVariables(environment: NodeJS.ProcessEnv): readonly string[] {
   return leafPaths()
     .map(variableName)
     .filter((name) => environment[name] !== undefined);
@@ -137,14 +142,14 @@ export function variableName(keys: readonly string[]): string {
 
 /** The path of every leaf key in the schema, such as `['link', 'streams']`. */
 export function leafPaths(level: z.ZodType = agentConfigSchema): readonly (readonly string[])[] {
-  const shape = unwrap(level);
+  const shape = unwrapDefaults(level);
   if (!(shape instanceof z.ZodObject)) return [[]];
   return Object.entries(shape.shape).flatMap(([key, value]) =>
     leafPaths(value as z.ZodType).map((rest) => [key, ...rest]),
   );
 }
 
-function refuseDuplicates(config: AgentConfig, source: string): void {
+function refuseDuplicateHostIds(config: AgentConfig, source: string): void {
   const seenIds = new Set([config.id]);
   config.peers.forEach((peer, index) => {
     if (seenIds.has(peer.id)) {
@@ -165,13 +170,13 @@ function refuseDuplicates(config: AgentConfig, source: string): void {
 function checkVotersAreKnown(config: AgentConfig, source: string): void {
   const { voters } = config.group;
   const hosts = [config.id, ...config.peers.map(({ id }) => id)];
-  const wrong = voters.find((voter, index) => {
+  const invalidVoter = voters.find((voter, index) => {
     return !hosts.includes(voter) || voters.indexOf(voter) !== index;
   });
-  if (wrong === undefined) return;
+  if (invalidVoter === undefined) return;
   throw new DwcpError(
     'ERR_DWCP_CONFIG',
-    `${source}: group.voters: "${wrong}" is unknown or listed twice`,
+    `${source}: group.voters: "${invalidVoter}" is unknown or listed twice`,
     {
       hint: `List only this host and its peers, each once: ${hosts.join(', ')}.`,
     },

@@ -7,7 +7,7 @@ import { DwcpError } from '../util/errors.ts';
 
 const OPTIONS_BYTES_MAX = 64 * 1024;
 
-const memoryOptions = z.strictObject({
+const memoryOptionsSchema = z.strictObject({
   memoryBytes: z
     .number()
     .int()
@@ -18,13 +18,13 @@ const memoryOptions = z.strictObject({
   zeroShare: z.number().min(0).max(1).default(0.25),
 });
 
-const sharedDisks = z.array(z.string()).max(256).default([]);
-const qemuOptions = z.union([
-  z.strictObject({ args: z.array(z.string()).max(512), sharedDisks }),
-  z.strictObject({ qmpPath: z.string().startsWith('/'), sharedDisks }),
+const sharedDisksSchema = z.array(z.string()).max(256).default([]);
+const qemuOptionsSchema = z.union([
+  z.strictObject({ args: z.array(z.string()).max(512), sharedDisks: sharedDisksSchema }),
+  z.strictObject({ qmpPath: z.string().startsWith('/'), sharedDisks: sharedDisksSchema }),
 ]);
 
-export interface GuestMakers {
+export interface GuestFactories {
   readonly library: {
     readonly memoryGuest: typeof memoryGuest;
     readonly qemuGuest: typeof qemuGuest;
@@ -33,7 +33,7 @@ export interface GuestMakers {
 }
 
 export function makeGuest(
-  { library, qemu }: GuestMakers,
+  { library, qemu }: GuestFactories,
   kind: string,
   name: string,
   optionsJson: string,
@@ -41,12 +41,19 @@ export function makeGuest(
   const options = parseOptions(optionsJson);
   switch (kind) {
     case 'memory': {
-      const known = 'memoryBytes, dirtyBytesPerSec, workingSetBytes and zeroShare';
-      return library.memoryGuest({ ...validate(memoryOptions, options, known), name });
+      const knownOptionsText = 'memoryBytes, dirtyBytesPerSec, workingSetBytes and zeroShare';
+      return library.memoryGuest({
+        ...validate(memoryOptionsSchema, options, knownOptionsText),
+        name,
+      });
     }
     case 'qemu': {
-      const known = 'either args or qmpPath (an absolute path), and sharedDisks';
-      return library.qemuGuest({ qemu, ...validate(qemuOptions, options, known), name });
+      const knownOptionsText = 'either args or qmpPath (an absolute path), and sharedDisks';
+      return library.qemuGuest({
+        qemu,
+        ...validate(qemuOptionsSchema, options, knownOptionsText),
+        name,
+      });
     }
     default:
       throw new DwcpError('ERR_DWCP_USAGE', `VM "${name}" has the unknown kind "${kind}"`, {
@@ -55,14 +62,14 @@ export function makeGuest(
   }
 }
 
-function validate<T>(schema: z.ZodType<T>, options: object, known: string): T {
+function validate<T>(schema: z.ZodType<T>, options: object, knownOptionsText: string): T {
   const result = schema.safeParse(options);
   if (result.success) return result.data;
   const issue = result.error.issues[0];
   throw new DwcpError(
     'ERR_DWCP_USAGE',
     `invalid VM option ${issue?.path.join('.')}: ${issue?.message}`,
-    { hint: `The options are ${known}.` },
+    { hint: `The options are ${knownOptionsText}.` },
   );
 }
 

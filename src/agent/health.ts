@@ -16,62 +16,76 @@ export interface Health {
 }
 
 /** An election takes a few seconds at most, and is not worth a warning. */
-const LEADERLESS_MS = 5_000;
-const WAITING_SHOWN = 20;
+const NO_LEADER_WARN_DELAY_MS = 5_000;
+const WAITING_VMS_SHOWN_MAX = 20;
 
 export function healthOf(node: DwcpNode): Health {
   const { leader, problem, voters, cluster } = node.group();
   const members = node.groupMembers();
-  const refusal = cluster?.problem ?? null;
+  const clusterProblem = cluster?.problem ?? null;
   const isShuttingDown = members.some(({ host, record }) => host === node.id && record?.shutdown);
   const hostProblems = node.hostProblems?.() ?? [];
-  const undecided = node.guests().filter(({ state }) => state === 'outcomeUnknown');
+  const undecidedGuests = node.guests().filter(({ state }) => state === 'outcomeUnknown');
   return {
     hasQuorum: leader !== null,
-    isReady: leader !== null && refusal === null && !isShuttingDown && hostProblems.length === 0,
+    isReady:
+      leader !== null && clusterProblem === null && !isShuttingDown && hostProblems.length === 0,
     problems: [
       ...(leader === null ? [describeNoQuorum(problem)] : []),
-      ...(refusal === null ? [] : [refusal]),
+      ...(clusterProblem === null ? [] : [clusterProblem]),
       ...hostProblems,
-      ...members.flatMap(problemOf),
-      ...describeWaiting(node.waitingVms?.() ?? []),
-      ...undecided.map(
+      ...members.flatMap(describeUnreachableHost),
+      ...describeWaitingVms(node.waitingVms?.() ?? []),
+      ...undecidedGuests.map(
         ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,
       ),
     ],
     warnings: [
-      ...(voters.length === 2 ? [TWO_VOTERS] : []),
-      ...members.flatMap(warningOf),
-      ...members.flatMap(shutdownOf),
+      ...(voters.length === 2 ? [TWO_VOTERS_WARNING] : []),
+      ...members.flatMap(describeDrainedHost),
+      ...members.flatMap(describeHostShutdown),
       ...node.warnings(),
     ],
   };
 }
 
-const TWO_VOTERS =
+const TWO_VOTERS_WARNING =
   'the cluster has two voters, so losing either one stops all decisions; add a third host, or a witness with: dwcp group add HOST --witness';
 
 function describeNoQuorum(cause: string | null): string {
   return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back or, if they are lost for ever, see: dwcp group recover --help`;
 }
 
-function describeWaiting(waiting: readonly WaitingVm[]): readonly string[] {
+function describeWaitingVms(waiting: readonly WaitingVm[]): readonly string[] {
   const shown = waiting
-    .slice(0, WAITING_SHOWN)
+    .slice(0, WAITING_VMS_SHOWN_MAX)
     .map(({ vm, waitsFor }) => `${vm} should run: ${waitsFor}`);
-  const more = waiting.length - shown.length;
-  return more === 0 ? shown : [...shown, `${more} more VMs should run; see: dwcp vm list --all`];
+  const omittedCount = waiting.length - shown.length;
+  return omittedCount === 0
+    ? shown
+    : [...shown, `${omittedCount} more VMs should run; see: dwcp vm list --all`];
 }
 
-function problemOf({ host, health, connected, vms, isDrained }: GroupMember): readonly string[] {
+function describeUnreachableHost({
+  host,
+  health,
+  connected,
+  vms,
+  isDrained,
+}: GroupMember): readonly string[] {
   const isDown = health === 'dead' || connected === false;
   if (!isDown || (isDrained && vms.length === 0)) return [];
-  const owns = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
-  const next = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
-  return [`${host} is unreachable, with ${owns}; see: ${next}`];
+  const vmCountText = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
+  const nextCommand = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
+  return [`${host} is unreachable, with ${vmCountText}; see: ${nextCommand}`];
 }
 
-function shutdownOf({ host, record, connected, shutdownWaitMs }: GroupMember): readonly string[] {
+function describeHostShutdown({
+  host,
+  record,
+  connected,
+  shutdownWaitMs,
+}: GroupMember): readonly string[] {
   if (record?.shutdown === undefined) return [];
   if (connected !== false) return [`${host} is shutting down, and takes no VMs`];
   if (record.shutdown === 'poweringOff') return [`${host} was shut down`];
@@ -81,7 +95,7 @@ function shutdownOf({ host, record, connected, shutdownWaitMs }: GroupMember): r
   return [`${host} announced ${what}; it is not fenced for another ${seconds} s`];
 }
 
-function warningOf({ host, vms, isDrained }: GroupMember): readonly string[] {
+function describeDrainedHost({ host, vms, isDrained }: GroupMember): readonly string[] {
   if (!isDrained) return [];
   if (vms.length === 0)
     return [`${host} is drained; open it again with: dwcp host restore ${host}`];
@@ -89,7 +103,10 @@ function warningOf({ host, vms, isDrained }: GroupMember): readonly string[] {
 }
 
 /** Logs one warning when the quorum is lost, and one line when it is back. Returns how to stop. */
-export function logQuorum(node: DwcpNode, logger: Pick<Logger, 'warn' | 'info'>): () => void {
+export function logQuorumChanges(
+  node: DwcpNode,
+  logger: Pick<Logger, 'warn' | 'info'>,
+): () => void {
   let timer: NodeJS.Timeout | undefined;
   let hasWarned = false;
   const warn = (): void => {
@@ -98,16 +115,16 @@ export function logQuorum(node: DwcpNode, logger: Pick<Logger, 'warn' | 'info'>)
   };
   const onLeaderChange = (leader: string | null): void => {
     clearTimeout(timer);
-    if (leader === null) timer = setTimeout(warn, LEADERLESS_MS).unref();
+    if (leader === null) timer = setTimeout(warn, NO_LEADER_WARN_DELAY_MS).unref();
     else if (hasWarned) logger.info({ leader }, 'the cluster has a quorum again');
     hasWarned = false;
   };
   onLeaderChange(node.group().leader);
-  const following = node.events$.subscribe(
+  const subscription = node.events$.subscribe(
     (event) => event.type === 'leader' && onLeaderChange(event.leader),
   );
   return () => {
     clearTimeout(timer);
-    following.unsubscribe();
+    subscription.unsubscribe();
   };
 }

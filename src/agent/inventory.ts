@@ -38,17 +38,20 @@ interface DefinedVm {
   readonly isUnconfirmed?: boolean;
 }
 
-export type GuestsOf = (host: string) => Promise<readonly GuestStatus[]>;
+export type FetchHostGuests = (host: string) => Promise<readonly GuestStatus[]>;
 
 /** A host that hangs must not hold up the list for as long as a call may take. */
-const ANSWER_WITHIN_MS = 3_000;
+const HOST_REPORT_TIMEOUT_MS = 3_000;
 
-export async function collectReports(node: DwcpNode, guestsOf: GuestsOf): Promise<HostReports> {
+export async function collectHostReports(
+  node: DwcpNode,
+  guestsOf: FetchHostGuests,
+): Promise<HostReports> {
   const guests = new Map<string, readonly GuestStatus[]>();
   const hosts = new Set(node.owners().map(({ owner }) => owner));
   const ask = async (host: string): Promise<unknown> => guests.set(host, await guestsOf(host));
   await new Promise((resolve) => {
-    const timer = setTimeout(resolve, ANSWER_WITHIN_MS).unref();
+    const timer = setTimeout(resolve, HOST_REPORT_TIMEOUT_MS).unref();
     void Promise.allSettled([...hosts].map(ask)).then(() => resolve(clearTimeout(timer)));
   });
   const [vms, domains] = [await node.vms.list(), await node.domains.summaries()];
@@ -58,25 +61,29 @@ export async function collectReports(node: DwcpNode, guestsOf: GuestsOf): Promis
 /** Sorted by name. */
 export function clusterVms(node: DwcpNode, reports: HostReports): readonly ClusterVm[] {
   const owners = new Map(node.owners().map((owner) => [owner.vm, owner]));
-  const defined = new Map(reports.defined.map((each) => [each.vm, each]));
+  const definitionsByVm = new Map(reports.defined.map((each) => [each.vm, each]));
   const byName = (guests: readonly GuestStatus[]) =>
     new Map(guests.map((each) => [each.name, each]));
-  const reported = new Map([...reports.guests].map(([host, guests]) => [host, byName(guests)]));
+  const guestsByHost = new Map([...reports.guests].map(([host, guests]) => [host, byName(guests)]));
   const localGuests = byName(node.guests());
-  reported.set(node.id, localGuests);
+  guestsByHost.set(node.id, localGuests);
   const members = node.groupMembers();
-  const down = new Set(members.flatMap(({ host, connected }) => (connected === false ? host : [])));
+  const downHosts = new Set(
+    members.flatMap(({ host, connected }) => (connected === false ? host : [])),
+  );
   const stateOf = (owner: VmOwner, guest: GuestStatus | undefined): ClusterVm['state'] => {
-    if (down.has(owner.owner)) return 'unreachable';
+    if (downHosts.has(owner.owner)) return 'unreachable';
     if (owner.movingTo !== null && guest?.state !== 'outcomeUnknown') return 'migrating';
-    return guest?.state ?? (reported.has(owner.owner) ? 'stopped' : 'unknown');
+    return guest?.state ?? (guestsByHost.has(owner.owner) ? 'stopped' : 'unknown');
   };
-  const waiting = new Map(node.waitingVms?.().map(({ vm, waitsFor }) => [vm, { waitsFor }]));
-  const names = new Set([...owners.keys(), ...defined.keys(), ...localGuests.keys()]);
+  const waitReasonsByVm = new Map(
+    node.waitingVms?.().map(({ vm, waitsFor }) => [vm, { waitsFor }]),
+  );
+  const names = new Set([...owners.keys(), ...definitionsByVm.keys(), ...localGuests.keys()]);
   return [...names].sort().map((name) => {
     const owner = owners.get(name);
-    const definition = defined.get(name);
-    const guest = reported.get(owner?.owner ?? node.id)?.get(name);
+    const definition = definitionsByVm.get(name);
+    const guest = guestsByHost.get(owner?.owner ?? node.id)?.get(name);
     const definedKind = definition && (definition.spec?.kind ?? 'libvirt');
     return {
       name,
@@ -89,7 +96,7 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
       isDefined: definition !== undefined,
       autostart: definition?.autostart === true,
       isUnconfirmed: definition?.isUnconfirmed === true,
-      ...waiting.get(name),
+      ...waitReasonsByVm.get(name),
     };
   });
 }

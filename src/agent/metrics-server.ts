@@ -10,11 +10,11 @@ import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { healthOf } from './health.ts';
 import { collectAgentMetrics } from './metrics.ts';
-import { TraceExport } from './telemetry/otlp.ts';
-import { isOwnHost } from './web-ui/host-check.ts';
+import { TraceExporter } from './telemetry/otlp.ts';
+import { isAllowedHostHeader } from './web-ui/host-check.ts';
 import { Page, type PageOptions } from './web-ui/page.ts';
 
-const REQUEST_WITHIN_MS = 10_000;
+const REQUEST_TIMEOUT_MS = 10_000;
 const CONNECTIONS_MAX = 64;
 
 export interface MetricsServer {
@@ -39,24 +39,25 @@ export async function startMetricsServer(
   const { hosts = [], logger, tracesEndpoint } = options;
   const metrics = collectAgentMetrics(node, logger);
   const page = new Page(node, options);
-  let isWarned = false;
-  const isRefused = ({ headers, socket }: IncomingMessage): boolean => {
-    if (isOwnHost(headers.host, socket.localAddress, hosts)) return false;
+  let hasWarned = false;
+  const isHostRefused = ({ headers, socket }: IncomingMessage): boolean => {
+    if (isAllowedHostHeader(headers.host, socket.localAddress, hosts)) return false;
     if (hosts.length > 0) return true;
     // `metrics.hosts` is not configured, so only warn about the unknown Host header. Refusing the
     // request would break existing Prometheus scrapers.
-    if (!isWarned)
+    if (!hasWarned)
       logger?.warn(
         { host: headers.host },
         'metrics were requested under a host name that is not in metrics.hosts',
       );
-    isWarned = true;
+    hasWarned = true;
     return false;
   };
   const server = createServer((request, response) => {
     if (page.answer(request, response)) return;
     const path = (request.url ?? '/').split('?')[0];
-    if (isRefused(request)) response.writeHead(400).end('add this host name to metrics.hosts\n');
+    if (isHostRefused(request))
+      response.writeHead(400).end('add this host name to metrics.hosts\n');
     else if (path === '/health') answerHealth(node, response);
     else if (path === '/ready') answerReady(node, response);
     else if (path === '/metrics') {
@@ -67,7 +68,7 @@ export async function startMetricsServer(
     } else response.writeHead(404).end('only /metrics, /health, /ready and the web UI at /\n');
   });
   server.maxConnections = CONNECTIONS_MAX;
-  server.requestTimeout = REQUEST_WITHIN_MS;
+  server.requestTimeout = REQUEST_TIMEOUT_MS;
   try {
     await listenOn(server, listen);
   } catch (error) {
@@ -75,7 +76,7 @@ export async function startMetricsServer(
     page.close();
     throw error;
   }
-  const traces = tracesEndpoint ? new TraceExport(node, tracesEndpoint, logger) : null;
+  const traces = tracesEndpoint ? new TraceExporter(node, tracesEndpoint, logger) : null;
   return {
     port: (server.address() as AddressInfo).port,
     close: async () => {

@@ -13,7 +13,7 @@ import { addFleetSeries } from './telemetry/fleet.ts';
 import { gauge } from './telemetry/gauge.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
 import { addProcessSeries } from './telemetry/process.ts';
-import { addTotals } from './telemetry/totals.ts';
+import { addTotalCounters } from './telemetry/totals.ts';
 import { addTrustSeries } from './telemetry/trust.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
@@ -23,9 +23,9 @@ const FINAL_PHASES: ReadonlySet<string> = new Set([
   'cancelled',
   'outcomeUnknown',
 ]);
-const STOPPED_BUCKETS_SEC = [0.01, 0.03, 0.06, 0.1, 0.2, 0.345, 0.5, 1, 2, 5];
+const DOWNTIME_BUCKETS_SEC = [0.01, 0.03, 0.06, 0.1, 0.2, 0.345, 0.5, 1, 2, 5];
 /** How many finished migrations are remembered, to avoid counting one twice. */
-const REMEMBERED_MAX = 10_000;
+const COUNTED_MIGRATIONS_MAX = 10_000;
 
 export interface AgentMetrics {
   readonly registry: Registry;
@@ -44,9 +44,9 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addPlacementSeries(registry, node.placement);
   addCacheSeries(registry, node);
   addEngineSeries(registry, node);
-  addRunningSeries(registry, node);
+  addRunningMigrationSeries(registry, node);
   addFlagSeries(registry, node);
-  addTotals(registry);
+  addTotalCounters(registry);
   const subscription = countEvents(registry, node);
   subscription.add(countAnomalies(registry, node, logger));
   subscription.add(stopSampling);
@@ -72,27 +72,27 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
     [],
     (series) => series.set(node.waitingVms?.().length ?? 0),
   );
-  const perGuest = (name: string, help: string, value: (guest: Guest) => number | null) =>
+  const addGuestGauge = (name: string, help: string, value: (guest: Guest) => number | null) =>
     gauge(registry, name, help, ['guest'], (series) => {
       for (const guest of node.guests()) {
         const measured = value(guest);
         if (measured !== null) series.set({ guest: guest.name }, measured);
       }
     });
-  perGuest('dwcp_guest_memory_bytes', 'Memory size of the VM.', (guest) => guest.memoryBytes);
-  perGuest(
+  addGuestGauge('dwcp_guest_memory_bytes', 'Memory size of the VM.', (guest) => guest.memoryBytes);
+  addGuestGauge(
     'dwcp_guest_epoch',
     'Ownership epoch; exported only where the VM is running or paused.',
     // The alert DwcpTwoOwners fires if two hosts export this metric for one VM. So a host must not
     // export it for a VM that is frozen after leaving, or that is still arriving.
     ({ state, epoch }) => (state === 'running' || state === 'paused' ? epoch : null),
   );
-  perGuest(
+  addGuestGauge(
     'dwcp_guest_operations',
     'Operations completed by a built-in test VM.',
     (guest) => guest.workload?.operations ?? null,
   );
-  perGuest(
+  addGuestGauge(
     'dwcp_guest_longest_gap_seconds',
     'Longest pause that a built-in test VM observed.',
     (guest) => guest.workload && guest.workload.longestGapMs / 1000,
@@ -102,22 +102,32 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
 type Guest = ReturnType<DwcpNode['guests']>[number];
 
 function addPeerSeries(registry: Registry, node: DwcpNode): void {
-  const perPeer = (name: string, help: string, value: (peer: Peer) => number) =>
+  const addPeerGauge = (name: string, help: string, value: (peer: Peer) => number) =>
     gauge(registry, name, help, ['peer'], (series) => {
       for (const peer of node.peers()) series.set({ peer: peer.id }, value(peer));
     });
-  perPeer('dwcp_link_connected', '1 while the link is up.', (peer) => (peer.connected ? 1 : 0));
-  perPeer('dwcp_link_streams', 'Bulk streams of the link.', (peer) => peer.streams);
-  perPeer('dwcp_link_sent_bytes', 'Bytes sent.', (peer) => peer.wireBytesSent);
-  perPeer('dwcp_link_received_bytes', 'Bytes received.', (peer) => peer.wireBytesReceived);
-  perPeer('dwcp_link_reinjected_chunks', 'Chunks sent again.', (peer) => peer.chunksReinjected);
-  perPeer('dwcp_link_corrupt_chunks', 'Chunks that arrived damaged.', (peer) => peer.chunksCorrupt);
-  perPeer(
+  addPeerGauge('dwcp_link_connected', '1 while the link is up.', (peer) =>
+    peer.connected ? 1 : 0,
+  );
+  addPeerGauge('dwcp_link_streams', 'Bulk streams of the link.', (peer) => peer.streams);
+  addPeerGauge('dwcp_link_sent_bytes', 'Bytes sent.', (peer) => peer.wireBytesSent);
+  addPeerGauge('dwcp_link_received_bytes', 'Bytes received.', (peer) => peer.wireBytesReceived);
+  addPeerGauge(
+    'dwcp_link_reinjected_chunks',
+    'Chunks sent again.',
+    (peer) => peer.chunksReinjected,
+  );
+  addPeerGauge(
+    'dwcp_link_corrupt_chunks',
+    'Chunks that arrived damaged.',
+    (peer) => peer.chunksCorrupt,
+  );
+  addPeerGauge(
     'dwcp_link_forged_frames',
     'Frames that failed authentication.',
     (peer) => peer.framesForged,
   );
-  perPeer(
+  addPeerGauge(
     'dwcp_link_replayed_frames',
     'Frames rejected as replays.',
     (peer) => peer.framesReplayed,
@@ -133,35 +143,43 @@ function addPeerSeries(registry: Registry, node: DwcpNode): void {
       }
     },
   );
-  perPeer('dwcp_link_rdma_streams', 'Bulk streams that use RDMA.', (peer) => peer.rdma.streams);
-  perPeer('dwcp_link_rdma_fallbacks', 'Fallbacks from RDMA to TCP.', (peer) => peer.rdma.fallbacks);
-  perPeer(
+  addPeerGauge(
+    'dwcp_link_rdma_streams',
+    'Bulk streams that use RDMA.',
+    (peer) => peer.rdma.streams,
+  );
+  addPeerGauge(
+    'dwcp_link_rdma_fallbacks',
+    'Fallbacks from RDMA to TCP.',
+    (peer) => peer.rdma.fallbacks,
+  );
+  addPeerGauge(
     'dwcp_link_rdma_bytes',
     'Bytes written to RDMA ring buffers.',
     (peer) => peer.rdma.writtenBytes,
   );
-  perPeer(
+  addPeerGauge(
     'dwcp_link_rdma_direct_bytes',
     'Bytes written by zero-copy RDMA.',
     (peer) => peer.rdma.directBytes,
   );
-  perPeer(
+  addPeerGauge(
     'dwcp_link_rdma_paths_held',
     'Queue pairs that failed during zero-copy writes.',
     (peer) => peer.rdma.pathsHeld,
   );
-  perPeer(
+  addPeerGauge(
     'dwcp_link_rdma_work_requests',
     'RDMA work requests posted.',
     (peer) => peer.rdma.workRequests,
   );
-  perPeer('dwcp_link_rdma_doorbells', 'RDMA doorbells rung.', (peer) => peer.rdma.doorbells);
-  perPeer(
+  addPeerGauge('dwcp_link_rdma_doorbells', 'RDMA doorbells rung.', (peer) => peer.rdma.doorbells);
+  addPeerGauge(
     'dwcp_link_rdma_completions',
     'RDMA completions received.',
     (peer) => peer.rdma.completions,
   );
-  perPeer(
+  addPeerGauge(
     'dwcp_link_max_bandwidth_bytes_per_second',
     'Bandwidth limit; 0 is unlimited.',
     (peer) => peer.maxBandwidth,
@@ -196,21 +214,21 @@ function addPeerSeries(registry: Registry, node: DwcpNode): void {
 type Peer = ReturnType<DwcpNode['peers']>[number];
 
 function addGroupSeries(registry: Registry, node: DwcpNode): void {
-  const groupGauge = (name: string, help: string, value: (group: Group) => number) =>
+  const addGroupGauge = (name: string, help: string, value: (group: Group) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
-  groupGauge('dwcp_group_has_leader', '1 while this host knows a leader.', (group) =>
+  addGroupGauge('dwcp_group_has_leader', '1 while this host knows a leader.', (group) =>
     group.leader === null ? 0 : 1,
   );
-  groupGauge('dwcp_group_is_leader', '1 while this host is the leader.', (group) =>
+  addGroupGauge('dwcp_group_is_leader', '1 while this host is the leader.', (group) =>
     group.leader === node.id ? 1 : 0,
   );
-  groupGauge('dwcp_group_term', 'Current election term.', (group) => group.term);
-  groupGauge(
+  addGroupGauge('dwcp_group_term', 'Current election term.', (group) => group.term);
+  addGroupGauge(
     'dwcp_group_commit_index',
     'Index of the last committed log entry.',
     (group) => group.commitIndex,
   );
-  groupGauge(
+  addGroupGauge(
     'dwcp_group_applied_index',
     'Index of the last log entry applied here.',
     (group) => group.appliedIndex,
@@ -225,32 +243,44 @@ type Group = ReturnType<DwcpNode['group']>;
 /** An agent without a cache has none of these series. */
 function addCacheSeries(registry: Registry, node: DwcpNode): void {
   if (node.contentCache() === null) return;
-  const cacheGauge = (name: string, help: string, value: (cache: ContentCacheCounters) => number) =>
+  const addCacheGauge = (
+    name: string,
+    help: string,
+    value: (cache: ContentCacheCounters) => number,
+  ) =>
     gauge(registry, name, help, [], (series) => {
       const cache = node.contentCache();
       if (cache !== null) series.set(value(cache));
     });
-  cacheGauge('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
-  cacheGauge('dwcp_content_cache_bytes', 'Size of the cache on disk.', (cache) => cache.bytes);
-  cacheGauge('dwcp_content_cache_max_bytes', 'Size limit of the cache.', (cache) => cache.bytesMax);
-  cacheGauge('dwcp_content_cache_hits', 'Pages found in the cache.', (cache) => cache.hits);
-  cacheGauge('dwcp_content_cache_misses', 'Pages not found in the cache.', (cache) => cache.misses);
-  cacheGauge(
+  addCacheGauge('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
+  addCacheGauge('dwcp_content_cache_bytes', 'Size of the cache on disk.', (cache) => cache.bytes);
+  addCacheGauge(
+    'dwcp_content_cache_max_bytes',
+    'Size limit of the cache.',
+    (cache) => cache.bytesMax,
+  );
+  addCacheGauge('dwcp_content_cache_hits', 'Pages found in the cache.', (cache) => cache.hits);
+  addCacheGauge(
+    'dwcp_content_cache_misses',
+    'Pages not found in the cache.',
+    (cache) => cache.misses,
+  );
+  addCacheGauge(
     'dwcp_content_cache_saved_bytes',
     'Uncompressed bytes that cache hits saved.',
     (cache) => cache.savedBytes,
   );
-  cacheGauge(
+  addCacheGauge(
     'dwcp_content_cache_corrupt_pages',
     'Cached pages found corrupt and sent again.',
     (cache) => cache.corruptPages,
   );
-  cacheGauge(
+  addCacheGauge(
     'dwcp_content_cache_evicted_pages',
     'Pages evicted from the cache.',
     (cache) => cache.evictedPages,
   );
-  cacheGauge(
+  addCacheGauge(
     'dwcp_content_cache_write_errors',
     'Pages that could not be written to the cache.',
     (cache) => cache.writeErrors,
@@ -258,13 +288,13 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
 }
 
 function addEngineSeries(registry: Registry, node: DwcpNode): void {
-  const seconds: Counter = new Counter({
+  const lockSeconds: Counter = new Counter({
     name: 'dwcp_engine_lock_seconds_total',
     help: "Time under the data plane's one lock. At a rate near 1, more threads do not help.",
     registers: [registry],
     collect: () => {
-      seconds.reset();
-      seconds.inc((node.engineLockMs?.() ?? 0) / 1000);
+      lockSeconds.reset();
+      lockSeconds.inc((node.engineLockMs?.() ?? 0) / 1000);
     },
   });
 }
@@ -278,31 +308,35 @@ function addFlagSeries(registry: Registry, node: DwcpNode): void {
   });
 }
 
-function addRunningSeries(registry: Registry, node: DwcpNode): void {
-  const running = () => node.migrations().filter((each) => !FINAL_PHASES.has(each.phase));
+function addRunningMigrationSeries(registry: Registry, node: DwcpNode): void {
+  const runningMigrations = () => node.migrations().filter((each) => !FINAL_PHASES.has(each.phase));
   gauge(registry, 'dwcp_migrations_running', 'Migrations in progress.', ['side'], (series) => {
     for (const side of ['source', 'destination']) {
-      series.set({ side }, running().filter((each) => each.side === side).length);
+      series.set({ side }, runningMigrations().filter((each) => each.side === side).length);
     }
   });
-  const perMigration = (name: string, help: string, value: (each: MigrationStatus) => number) =>
+  const addMigrationGauge = (
+    name: string,
+    help: string,
+    value: (each: MigrationStatus) => number,
+  ) =>
     gauge(registry, name, help, ['migration', 'guest'], (series) => {
-      for (const each of running()) {
+      for (const each of runningMigrations()) {
         series.set({ migration: each.migrationId, guest: each.guest }, value(each));
       }
     });
-  perMigration('dwcp_migration_round', 'Pre-copy round.', (each) => each.round);
-  perMigration(
+  addMigrationGauge('dwcp_migration_round', 'Pre-copy round.', (each) => each.round);
+  addMigrationGauge(
     'dwcp_migration_remaining_bytes',
     'Bytes left to send.',
     (each) => each.remainingBytes,
   );
-  perMigration(
+  addMigrationGauge(
     'dwcp_migration_dirty_bytes_per_second',
     'How fast the guest dirties its memory.',
     (each) => each.dirtyBytesPerSec,
   );
-  perMigration(
+  addMigrationGauge(
     'dwcp_migration_goodput_bytes_per_second',
     'Memory acknowledged by the destination per second.',
     (each) => each.goodputBytesPerSec,
@@ -311,16 +345,16 @@ function addRunningSeries(registry: Registry, node: DwcpNode): void {
 
 function countEvents(registry: Registry, node: DwcpNode): Subscription {
   const registers = [registry];
-  const finished = new Counter({
+  const finishedMigrations = new Counter({
     name: 'dwcp_migrations_finished_total',
     help: 'Migrations that ended here, by side and outcome.',
     labelNames: ['side', 'outcome'],
     registers,
   });
-  const stopped = new Histogram({
+  const downtimeHistogram = new Histogram({
     name: 'dwcp_migration_stopped_seconds',
     help: 'Downtime of migrations, measured at the source.',
-    buckets: STOPPED_BUCKETS_SEC,
+    buckets: DOWNTIME_BUCKETS_SEC,
     registers,
   });
   const modeChanges = new Counter({
@@ -345,8 +379,8 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
   for (const { id, connected } of node.peers()) {
     if (connected) linkChanges.inc({ peer: id, change: 'peerUp' });
   }
-  const counted = new Set<string>();
-  const lastModes = new Map<string, string>();
+  const countedKeys = new Set<string>();
+  const lastModeChangeByPeer = new Map<string, string>();
   return node.events$.subscribe((event) => {
     if (event.type === 'fault') faults.inc({ code: event.error.code });
     else if (event.type === 'linkMode') {
@@ -354,8 +388,8 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
       const key = `${number} ${outcome}`;
       // Skip repeats: the event for a mode change is emitted again once the change has taken
       // effect.
-      if (outcome === 'inForce' || lastModes.get(event.peer) === key) return;
-      lastModes.set(event.peer, key);
+      if (outcome === 'inForce' || lastModeChangeByPeer.get(event.peer) === key) return;
+      lastModeChangeByPeer.set(event.peer, key);
       modeChanges.inc({ peer: event.peer, to, outcome });
     } else if (event.type === 'peerUp' || event.type === 'peerDown') {
       linkChanges.inc({ peer: event.peer, change: event.type });
@@ -363,11 +397,11 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
     else if (FINAL_PHASES.has(event.status.phase)) {
       const { status } = event;
       const key = `${status.migrationId}/${status.side}/${status.phase}`;
-      if (counted.has(key)) return;
-      if (counted.size === REMEMBERED_MAX) counted.clear();
-      counted.add(key);
-      finished.inc({ side: status.side, outcome: status.phase });
-      if (status.receipt !== null) stopped.observe(status.receipt.stoppedMs / 1000);
+      if (countedKeys.has(key)) return;
+      if (countedKeys.size === COUNTED_MIGRATIONS_MAX) countedKeys.clear();
+      countedKeys.add(key);
+      finishedMigrations.inc({ side: status.side, outcome: status.phase });
+      if (status.receipt !== null) downtimeHistogram.observe(status.receipt.stoppedMs / 1000);
     }
   });
 }

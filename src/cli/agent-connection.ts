@@ -5,7 +5,7 @@
 import type { Command } from 'commander';
 import type { AdminClient } from '../agent/admin-client.ts';
 import type { AgentConfig } from '../agent/config.ts';
-import { CONFIG_DEFAULTS, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
+import { CONFIG_DEFAULT_HELP, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
 import { DwcpError } from '../util/errors.ts';
 import { address } from '../util/input/address.ts';
 import { validateInput } from '../util/input/validator.ts';
@@ -23,7 +23,7 @@ export function addConnectionOptions(command: Command): Command {
   return command
     .option(
       '--config <file>',
-      `the agent's configuration, which has its address and certificate (${CONFIG_DEFAULTS})`,
+      `the agent's configuration, which has its address and certificate (${CONFIG_DEFAULT_HELP})`,
     )
     .option('--agent <host:port>', "the agent's admin address (default 127.0.0.1:7002)")
     .option('--cert <file>', "the operator's certificate")
@@ -50,13 +50,14 @@ export async function withAgent<T>(
 async function connect(options: ConnectionOptions): Promise<AdminClient> {
   const { cert, key, ca } = options;
   // An operator's own certificate may be for any agent, so the local one's name is not expected.
-  const file = (cert ?? key ?? ca) === undefined ? findConfigFile(options.config) : options.config;
-  const config = typeof file === 'string' ? await loadConfig(file) : null;
-  const files =
+  const configFile =
+    (cert ?? key ?? ca) === undefined ? findConfigFile(options.config) : options.config;
+  const config = typeof configFile === 'string' ? await loadConfig(configFile) : null;
+  const identityFiles =
     cert !== undefined && key !== undefined && ca !== undefined
       ? { certFile: cert, keyFile: key, caFile: ca }
       : config?.identity;
-  if (files === undefined) {
+  if (identityFiles === undefined) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
       'no client certificate was given for connecting to the agent',
@@ -65,20 +66,20 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
       },
     );
   }
-  const at =
+  const adminAddress =
     options.agent === undefined
       ? (config?.admin.listen ?? { host: '127.0.0.1', port: 7002 })
       : validateInput(address, '--agent', options.agent);
   const { AdminClient } = await import('../agent/admin-client.ts');
   const { loadNode } = await import('../identity/files.ts');
   return new AdminClient({
-    address: at,
-    identity: loadNode(files),
+    address: adminAddress,
+    identity: loadNode(identityFiles),
     expectedNode: config?.id ?? null,
   });
 }
 
-export async function loadConfig(file: string): Promise<AgentConfig> {
+export async function loadConfig(configFile: string): Promise<AgentConfig> {
   const { loadAgentConfig } = await import('../agent/config.ts');
-  return loadAgentConfig(file);
+  return loadAgentConfig(configFile);
 }

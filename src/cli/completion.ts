@@ -32,7 +32,7 @@ complete -c dwcp -f -a '(__dwcp_candidates)'
 export type NameKind = 'vm' | 'host';
 
 /** The placeholders of arguments and options that stand for a name in the cluster. */
-const NAME_KINDS: Readonly<Record<string, NameKind>> = {
+const NAME_KIND_BY_PLACEHOLDER: Readonly<Record<string, NameKind>> = {
   vm: 'vm',
   host: 'host',
   peer: 'host',
@@ -42,15 +42,15 @@ const NAME_KINDS: Readonly<Record<string, NameKind>> = {
 };
 
 /** The candidates for the last of `words`, which are the arguments typed so far. */
-export async function complete(
+export async function completionCandidates(
   program: Command,
   words: readonly string[],
-  namesOf: (kind: NameKind) => Promise<readonly string[]>,
+  fetchNames: (kind: NameKind) => Promise<readonly string[]>,
 ): Promise<readonly string[]> {
-  const current = words.at(-1) ?? '';
-  const expected = expectedArgumentAfter(program, words.slice(0, -1), current.startsWith('-'));
-  const candidates = typeof expected === 'string' ? await namesOf(expected) : expected;
-  return candidates.filter((candidate) => candidate.startsWith(current));
+  const currentWord = words.at(-1) ?? '';
+  const expected = expectedArgumentAfter(program, words.slice(0, -1), currentWord.startsWith('-'));
+  const candidates = typeof expected === 'string' ? await fetchNames(expected) : expected;
+  return candidates.filter((candidate) => candidate.startsWith(currentWord));
 }
 
 function expectedArgumentAfter(
@@ -59,26 +59,26 @@ function expectedArgumentAfter(
   isOption: boolean,
 ): NameKind | readonly string[] {
   let command = program;
-  let awaitsValue: Option | undefined;
+  let pendingOption: Option | undefined;
   let position = 0;
   for (const word of words) {
     // What follows is another program's command line.
     if (word === '--') return [];
     const child = command.commands.find((each) => [each.name(), each.alias()].includes(word));
-    if (awaitsValue !== undefined) awaitsValue = undefined;
+    if (pendingOption !== undefined) pendingOption = undefined;
     else if (word.startsWith('-')) {
-      awaitsValue = command.options.find(({ long, required }) => required && long === word);
+      pendingOption = command.options.find(({ long, required }) => required && long === word);
     } else if (child !== undefined) command = child;
     else position += 1;
   }
-  if (awaitsValue !== undefined) {
-    const placeholder = /<(.*)>/.exec(awaitsValue.flags)?.[1] ?? '';
-    return awaitsValue.argChoices ?? NAME_KINDS[placeholder] ?? [];
+  if (pendingOption !== undefined) {
+    const placeholder = /<(.*)>/.exec(pendingOption.flags)?.[1] ?? '';
+    return pendingOption.argChoices ?? NAME_KIND_BY_PLACEHOLDER[placeholder] ?? [];
   }
   const help = command.createHelp();
   if (isOption) return help.visibleOptions(command).flatMap(({ long }) => long ?? []);
   if (command.commands.length > 0) return help.visibleCommands(command).map((each) => each.name());
   const last = command.registeredArguments.at(-1);
   const argument = command.registeredArguments[position] ?? (last?.variadic ? last : undefined);
-  return argument?.argChoices ?? NAME_KINDS[argument?.name() ?? ''] ?? [];
+  return argument?.argChoices ?? NAME_KIND_BY_PLACEHOLDER[argument?.name() ?? ''] ?? [];
 }

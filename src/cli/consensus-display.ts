@@ -27,12 +27,12 @@ export function describeConsensus(consensus: GroupConsensus | undefined): readon
 export function describeCluster(cluster: ClusterView | undefined): readonly string[] {
   if (cluster === undefined) return [];
   const { identity, upgradeWaitsFor, disagreeing, problem } = cluster;
-  const missing =
+  const pendingUpgradeText =
     upgradeWaitsFor.length === 0
       ? 'cluster identity not known yet'
       : `cluster ${identity ?? 'without an identity'}: the upgrade to data format ${identity === null ? 3 : 4} waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise upgrade each of these hosts to this release, or remove it`;
   return [
-    identity === null || upgradeWaitsFor.length > 0 ? missing : `cluster ${identity}`,
+    identity === null || upgradeWaitsFor.length > 0 ? pendingUpgradeText : `cluster ${identity}`,
     ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),
     ...(problem === null ? [] : [`  ${problem}`]),
   ];

@@ -1,9 +1,9 @@
 /** Parses and formats deadlines and durations. */
 import { DwcpError } from '../util/errors.ts';
 
-const SPAN = /^(?:(\d+(?:\.\d+)?)h)?(?:(\d+(?:\.\d+)?)m(?:in)?)?(?:(\d+(?:\.\d+)?)s)?$/;
-const CLOCK = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/;
-const DATE = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
+const DURATION_PATTERN = /^(?:(\d+(?:\.\d+)?)h)?(?:(\d+(?:\.\d+)?)m(?:in)?)?(?:(\d+(?:\.\d+)?)s)?$/;
+const TIME_OF_DAY_PATTERN = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/;
+const DATE_TIME_PATTERN = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
 
 /**
  * Returns the milliseconds from `now` until a deadline, given as a local time of day (`18:00`, its
@@ -11,7 +11,7 @@ const DATE = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
  * for any other text and for a time in the past.
  */
 export function msUntil(text: string, now: Date, option = '--by'): number {
-  const ms = parseMoment(text, now) - now.getTime();
+  const ms = parseDeadline(text, now) - now.getTime();
   if (ms > 0) return Math.ceil(ms);
   const what = Number.isNaN(ms) ? 'is not a valid time' : 'is not in the future';
   throw new DwcpError('ERR_DWCP_USAGE', `${option} "${text}" ${what}`, {
@@ -20,22 +20,22 @@ export function msUntil(text: string, now: Date, option = '--by'): number {
 }
 
 /** The value of `--cutover-at`, in milliseconds since 1970. */
-export function cutoverTime(text: string, now: Date = new Date()): number {
+export function parseCutoverTime(text: string, now: Date = new Date()): number {
   return now.getTime() + msUntil(text, now, '--cutover-at');
 }
 
-function parseMoment(text: string, now: Date): number {
-  const clock = CLOCK.exec(text);
-  const parts = (clock ?? SPAN.exec(text.replaceAll(' ', '')))?.slice(1);
-  if (parts === undefined) return DATE.test(text) ? Date.parse(text) : Number.NaN;
+function parseDeadline(text: string, now: Date): number {
+  const timeOfDay = TIME_OF_DAY_PATTERN.exec(text);
+  const parts = (timeOfDay ?? DURATION_PATTERN.exec(text.replaceAll(' ', '')))?.slice(1);
+  if (parts === undefined) return DATE_TIME_PATTERN.test(text) ? Date.parse(text) : Number.NaN;
   const [hours = 0, minutes = 0, seconds = 0] = parts.map((part) => Number(part ?? 0));
-  if (clock === null) return now.getTime() + ((hours * 60 + minutes) * 60 + seconds) * 1000;
+  if (timeOfDay === null) return now.getTime() + ((hours * 60 + minutes) * 60 + seconds) * 1000;
   const moment = new Date(now);
   moment.setHours(hours, minutes, seconds, 0);
   return moment > now ? moment.getTime() : moment.setDate(moment.getDate() + 1);
 }
 
-export function formatSpan(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < 10_000) return `${(Math.ceil(ms / 100) / 10).toFixed(1)} s`;
   if (ms < 120_000) return `${Math.round(ms / 1000)} s`;
   const minutes = Math.round(ms / 60_000);
@@ -43,9 +43,9 @@ export function formatSpan(ms: number): string {
 }
 
 /** Formats the local time `ms` after `now`, adding the date if it falls on another day. */
-export function formatMoment(now: Date, ms: number): string {
+export function formatTimeAfter(now: Date, ms: number): string {
   const moment = new Date(now.getTime() + ms);
-  const clock = moment.toTimeString().slice(0, 8).replace(/:00$/, '');
+  const timeOfDay = moment.toTimeString().slice(0, 8).replace(/:00$/, '');
   const day = moment.toDateString();
-  return day === now.toDateString() ? clock : `${clock} on ${day}`;
+  return day === now.toDateString() ? timeOfDay : `${timeOfDay} on ${day}`;
 }

@@ -17,9 +17,9 @@ export interface DiskOptions {
 }
 
 export function diskPolicyOption(): Option {
-  const policy =
+  const helpText =
     'for writable disks not declared shared: copy copies all; auto copies, and shared refuses, those not proven shared';
-  return new Option('--disks <policy>', policy).choices([...DISK_POLICIES]).default('shared');
+  return new Option('--disks <policy>', helpText).choices([...DISK_POLICIES]).default('shared');
 }
 
 export function addDiskOptions(command: Command): void {

@@ -2,13 +2,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 
-const ENCODINGS: Readonly<Record<string, string>> = { fffe: 'utf-16le', feff: 'utf-16be' };
+const ENCODINGS_BY_BOM: Readonly<Record<string, string>> = { fffe: 'utf-16le', feff: 'utf-16be' };
 
 /** Windows editors add a byte order mark, and PowerShell's `>` writes UTF-16. */
 export function readText(file: string): string {
   try {
     const bytes = readFileSync(file);
-    return new TextDecoder(ENCODINGS[bytes.toString('hex', 0, 2)]).decode(bytes);
+    return new TextDecoder(ENCODINGS_BY_BOM[bytes.toString('hex', 0, 2)]).decode(bytes);
   } catch (cause) {
     const hint = 'Check that the file exists and is readable by this user.';
     throw new DwcpError('ERR_DWCP_USAGE', `cannot read ${file}: ${String(cause)}`, { cause, hint });

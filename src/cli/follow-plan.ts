@@ -4,45 +4,51 @@ import type { AdminClient } from '../agent/admin-client.ts';
 import type { Plan } from '../ports/placement.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type JsonOption, printResult } from './output.ts';
-import { describeHeldPlan, describeStep } from './plan-display.ts';
+import { describeHeldPlan, describeMigrationChange } from './plan-display.ts';
 
 const POLL_INTERVAL_MS = 200;
 /** How long to wait for an unreachable agent. An agent resumes its plans after a restart. */
-const RESTART_WITHIN_MS = 60_000;
+const AGENT_RESTART_TIMEOUT_MS = 60_000;
 
-export async function runAndFollow(
+export async function runAndFollowPlan(
   client: AdminClient,
   options: JsonOption,
   id: string,
 ): Promise<void> {
-  await follow(client, options, await client.runPlan(id));
+  await followPlan(client, options, await client.runPlan(id));
 }
 
 /**
  * Follows a plan to its end, or with `--hold` until its copies are made. Throws
  * `ERR_DWCP_PLACEMENT` if the plan ends without having migrated every VM that it should have.
  */
-export async function follow(client: AdminClient, options: JsonOption, plan: Plan): Promise<void> {
+export async function followPlan(
+  client: AdminClient,
+  options: JsonOption,
+  plan: Plan,
+): Promise<void> {
   const { id } = plan;
-  let before: Plan | null = null;
-  let now = plan;
+  let previous: Plan | null = null;
+  let current = plan;
   for (;;) {
-    printPlanProgress(options, before, now);
-    if (now.state === 'ended') break;
-    if (now.isHolding && now.goal.hold) {
-      return printResult(options, { plan: now }, describeHeldPlan(now));
+    printPlanProgress(options, previous, current);
+    if (current.state === 'ended') break;
+    if (current.isHolding && current.goal.hold) {
+      return printResult(options, { plan: current }, describeHeldPlan(current));
     }
     await delay(POLL_INTERVAL_MS);
-    before = now;
-    now = await fetchPlan(client, id);
+    previous = current;
+    current = await fetchPlan(client, id);
   }
-  const unmovedVms = [...now.moves.filter(({ state }) => state !== 'moved'), ...now.stays];
+  const unmovedVms = [...current.moves.filter(({ state }) => state !== 'moved'), ...current.stays];
   const names = unmovedVms.map(({ vm }) => vm).join(', ');
-  const damaged = now.moves.filter(({ problem }) => problem?.code === 'ERR_DWCP_ARRIVED_DIFFERENT');
-  if (damaged.length > 0) {
-    const what = `memory or disks differed after the switchover: ${damaged.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
-    const rest = unmovedVms.length === 0 ? '' : `; not migrated: ${names}`;
-    throw new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what + rest, {
+  const mismatched = current.moves.filter(
+    ({ problem }) => problem?.code === 'ERR_DWCP_ARRIVED_DIFFERENT',
+  );
+  if (mismatched.length > 0) {
+    const what = `memory or disks differed after the switchover: ${mismatched.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
+    const unmovedSuffix = unmovedVms.length === 0 ? '' : `; not migrated: ${names}`;
+    throw new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what + unmovedSuffix, {
       hint: 'These VMs run at their destinations. Restart them and check their data.',
     });
   }
@@ -52,17 +58,19 @@ export async function follow(client: AdminClient, options: JsonOption, plan: Pla
   });
 }
 
-function printPlanProgress({ json }: JsonOption, before: Plan | null, now: Plan): void {
-  const steps = now.moves.map((migration, at) => describeStep(before?.moves[at], migration));
+function printPlanProgress({ json }: JsonOption, previous: Plan | null, current: Plan): void {
+  const steps = current.moves.map((migration, at) =>
+    describeMigrationChange(previous?.moves[at], migration),
+  );
   const changedSteps = steps.filter((step) => step !== null);
-  if (json === true && (changedSteps.length > 0 || now.state !== before?.state)) {
-    process.stdout.write(`${JSON.stringify({ plan: now })}\n`);
+  if (json === true && (changedSteps.length > 0 || current.state !== previous?.state)) {
+    process.stdout.write(`${JSON.stringify({ plan: current })}\n`);
   }
   if (json !== true) for (const line of changedSteps) process.stdout.write(`${line}\n`);
 }
 
 async function fetchPlan(client: AdminClient, id: string): Promise<Plan> {
-  const endMs = performance.now() + RESTART_WITHIN_MS;
+  const endMs = performance.now() + AGENT_RESTART_TIMEOUT_MS;
   for (let polls = 0; performance.now() < endMs; polls += 1) {
     const plan = (await client.plans().catch(emptyIfUnreachable)).find((each) => each.id === id);
     if (plan !== undefined) return plan;

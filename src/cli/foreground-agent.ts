@@ -1,6 +1,6 @@
 /** `dwcp agent`: the agent of `startAgent`, with the command's output. */
 import { launchAgent } from '../agent/lifecycle/launch.ts';
-import { isJournal } from '../agent/log/destination.ts';
+import { isJournalStream } from '../agent/log/destination.ts';
 import type { AgentOptions } from './commands/agent.ts';
 import type { Library } from './library.ts';
 import { printResult } from './output.ts';
@@ -12,12 +12,12 @@ export function runInForeground(
 ): Promise<never> {
   const onReady = (fields: object, text: string): void => {
     // The unit takes a line without a priority for an error.
-    if (isJournal(1)) process.stdout.write('<6>');
+    if (isJournalStream(1)) process.stdout.write('<6>');
     printResult(options, { type: 'ready', ...fields }, text);
   };
   const logFormat = options.json ? 'json' : undefined;
   return new Promise((_, reject) => {
-    const launcher = { load, logFormat, onReady, onHalt: reject } as const;
+    const launcher = { loadLibrary: load, logFormat, onReady, onHalt: reject } as const;
     launchAgent({ config: options.config, manageProcess: true }, launcher).catch(reject);
   });
 }

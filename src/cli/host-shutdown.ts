@@ -2,32 +2,33 @@
 
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
-import { configFileOf } from '../agent/config-file.ts';
+import { requireConfigFile } from '../agent/config-file.ts';
 import { isInGuestScope } from '../hypervisors/control-group.ts';
 import { pressPowerButtons } from '../hypervisors/qemu/guest/power-buttons.ts';
 import { unmanagedQemus } from '../hypervisors/qemu/real/unmanaged-qemus.ts';
-import { allPids, linkOf } from '../hypervisors/vmm/find-process.ts';
+import { allPids, linkTargetOf } from '../hypervisors/vmm/find-process.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { HOST_FILES } from '../system/host-files.ts';
 import { DwcpError } from '../util/errors.ts';
 import { type ConnectionOptions, withAgent } from './agent-connection.ts';
 import { printResult } from './output.ts';
-import { report } from './setup/agent-start.ts';
-import { AGENT_UNIT, serviceFiles } from './systemd-unit.ts';
+import { reportStep } from './setup/agent-start.ts';
+import { AGENT_UNIT, servicePaths } from './systemd-unit.ts';
 
-export interface PrepareOptions extends ConnectionOptions {
+export interface PrepareShutdownOptions extends ConnectionOptions {
   readonly powerOff?: true;
   readonly fromSystemd?: true;
 }
 
 const POLL_INTERVAL_MS = 250;
-const READY_WITHIN_MS = 90_000;
+const SERVICE_START_TIMEOUT_MS = 90_000;
 
-export async function prepareShutdown(options: PrepareOptions): Promise<void> {
+export async function prepareShutdown(options: PrepareShutdownOptions): Promise<void> {
   const progress = await (options.fromSystemd
-    ? followSystemd(options)
-    : follow(options, options.powerOff === true));
-  if (progress === null) return report('the host is not shutting down, so its VMs keep running');
+    ? prepareForSystemd(options)
+    : followShutdown(options, options.powerOff === true));
+  if (progress === null)
+    return reportStep('the host is not shutting down, so its VMs keep running');
   const { remaining, killed } = progress;
   if (remaining.length > 0) {
     throw new DwcpError('ERR_DWCP_TIMEOUT', `could not shut down ${remaining.join(', ')}`, {
@@ -39,19 +40,23 @@ export async function prepareShutdown(options: PrepareOptions): Promise<void> {
 }
 
 /** Null if only the unit is being stopped, as by an upgrade of the package. */
-async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress | null> {
+async function prepareForSystemd(
+  options: PrepareShutdownOptions,
+): Promise<ShutdownProgress | null> {
   const jobs = execFileSync('systemctl', ['list-jobs', '--no-legend'], { encoding: 'utf8' });
   if (!/\sshutdown\.target\s+start\s/.test(jobs)) return null;
   startLibvirt();
   const isPowerOff = /\s(?:poweroff|halt)\.target\s+start\s/.test(jobs);
   try {
-    return await follow(options, isPowerOff).catch((error: unknown) => {
+    return await followShutdown(options, isPowerOff).catch((error: unknown) => {
       if (!isAgentUnreachable(error)) throw error;
       // The agent may have been stopped on purpose, so it is started only where a guest needs it.
-      return hasVmProcess() ? followOwnAgent(options) : { isOver: true, remaining: [], killed: [] };
+      return hasVmProcess()
+        ? prepareWithNewAgent(options)
+        : { isOver: true, remaining: [], killed: [] };
     });
   } catch (error) {
-    report('no agent can be used; pressing the power buttons of the VMs directly');
+    reportStep('no agent can be used; pressing the power buttons of the VMs directly');
     killAgent();
     await new Promise<void>((done) =>
       pressPowerButtons(unmanagedQemus(), DEFAULT_SHUTDOWN.timeoutMs, done),
@@ -62,19 +67,20 @@ async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress 
 
 function hasVmProcess(): boolean {
   return allPids().some(
-    (pid) => isInGuestScope(pid) || /\/qemu-(?:system|kvm)[^/]*$/.test(linkOf(`/proc/${pid}/exe`)),
+    (pid) =>
+      isInGuestScope(pid) || /\/qemu-(?:system|kvm)[^/]*$/.test(linkTargetOf(`/proc/${pid}/exe`)),
   );
 }
 
 /** A domain's power button needs libvirt's daemon, which its socket cannot start any more. */
 function startLibvirt(): void {
-  if (!HOST_FILES.names('/run/libvirt/qemu').some((name) => name.endsWith('.xml'))) return;
+  if (!HOST_FILES.listDirectory('/run/libvirt/qemu').some((name) => name.endsWith('.xml'))) return;
   const succeeds = (...args: readonly string[]): boolean =>
-    spawnSync('systemctl', args, { timeout: READY_WITHIN_MS }).status === 0;
+    spawnSync('systemctl', args, { timeout: SERVICE_START_TIMEOUT_MS }).status === 0;
   if (succeeds('is-active', 'libvirtd', 'virtqemud')) return;
   const daemon = succeeds('is-enabled', 'virtqemud.socket') ? 'virtqemud' : 'libvirtd';
   const isStarted = succeeds('start', '--job-mode=ignore-dependencies', daemon);
-  report(
+  reportStep(
     `${isStarted ? 'started' : 'cannot start'} ${daemon}, which the domains need to shut down`,
   );
 }
@@ -85,18 +91,18 @@ function killAgent(): void {
 }
 
 /** systemd restarts no service during a shutdown, so a dead or hung agent is replaced here. */
-async function followOwnAgent(options: PrepareOptions): Promise<ShutdownProgress> {
-  report('the agent does not answer; starting one to shut the VMs down');
+async function prepareWithNewAgent(options: PrepareShutdownOptions): Promise<ShutdownProgress> {
+  reportStep('the agent does not answer; starting one to shut the VMs down');
   killAgent();
-  const { node, program, config } = serviceFiles(configFileOf(options.config));
+  const { node, program, config } = servicePaths(requireConfigFile(options.config));
   const agent = spawn(node, [program, 'agent', '--config', config], { stdio: ['ignore', 2, 2] });
   // systemd ends it with this unit.
   agent.unref();
-  const untilMs = performance.now() + READY_WITHIN_MS;
+  const untilMs = performance.now() + SERVICE_START_TIMEOUT_MS;
   for (;;) {
     try {
       // This agent ends before libvirt's own domains do, so fencing must wait as for a reboot.
-      return await follow(options, false);
+      return await followShutdown(options, false);
     } catch (error) {
       if (!isAgentUnreachable(error) || hasEnded(agent) || performance.now() > untilMs) {
         agent.kill('SIGKILL');
@@ -107,14 +113,17 @@ async function followOwnAgent(options: PrepareOptions): Promise<ShutdownProgress
   }
 }
 
-function follow(options: PrepareOptions, isPowerOff: boolean): Promise<ShutdownProgress> {
+function followShutdown(
+  options: PrepareShutdownOptions,
+  isPowerOff: boolean,
+): Promise<ShutdownProgress> {
   return withAgent(options, async (client) => {
     let lastOutput = '';
     for (;;) {
       const progress = await client.prepareShutdown({ isPowerOff });
       if (progress.isOver) return progress;
       const remaining = progress.remaining.join(', ');
-      if (remaining !== lastOutput && remaining !== '') report(`waiting for ${remaining}`);
+      if (remaining !== lastOutput && remaining !== '') reportStep(`waiting for ${remaining}`);
       lastOutput = remaining;
       await delay(POLL_INTERVAL_MS);
     }

@@ -40,7 +40,7 @@ export async function main(argv: string[]): Promise<void> {
   let vm: string | null = null;
   try {
     const program = buildProgram().hook('preAction', (_program, command) => {
-      vm = vmOf(command);
+      vm = vmArgumentOf(command);
     });
     await program.parseAsync(argv, { from: 'user' });
   } catch (thrown) {
@@ -52,7 +52,7 @@ export async function main(argv: string[]): Promise<void> {
 }
 
 /** The VM that the command is about, or null if its first argument is not a VM. */
-function vmOf(command: Command): string | null {
+function vmArgumentOf(command: Command): string | null {
   return command.registeredArguments[0]?.name() === 'vm' ? (command.args[0] ?? null) : null;
 }
 

@@ -8,7 +8,7 @@ import type { MigrationProgress, MigrationStatus, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
 
 /** The name that users see for each phase. The web UI has the same table in `views.js`. */
-export const STEP_NAMES: Readonly<Record<MigrationProgress['phase'], string>> = {
+export const PHASE_LABELS: Readonly<Record<MigrationProgress['phase'], string>> = {
   preflight: 'preparing',
   precopy: 'precopy',
   stopAndCopy: 'final copy',
@@ -26,11 +26,11 @@ export interface MigrationDisplay {
   stop(): void;
 }
 
-export function showMigration(): MigrationDisplay {
-  return process.stderr.isTTY ? showBar() : showLines();
+export function createMigrationDisplay(): MigrationDisplay {
+  return process.stderr.isTTY ? createBarDisplay() : createLineDisplay();
 }
 
-function showBar(): MigrationDisplay {
+function createBarDisplay(): MigrationDisplay {
   const bar = new SingleBar(
     {
       format: '{bar} {percentage}% | {facts}',
@@ -40,7 +40,7 @@ function showBar(): MigrationDisplay {
     },
     Presets.shades_classic,
   );
-  bar.start(100, 0, { facts: STEP_NAMES.preflight });
+  bar.start(100, 0, { facts: PHASE_LABELS.preflight });
   return {
     update: (progress) =>
       bar.update(Math.floor(percentDone(progress)), { facts: describeProgress(progress) }),
@@ -48,8 +48,8 @@ function showBar(): MigrationDisplay {
   };
 }
 
-function showLines(): MigrationDisplay {
-  let last = '';
+function createLineDisplay(): MigrationDisplay {
+  let lastStep = '';
   return {
     update: (progress) => {
       const { phase, round, isWaiting, hold } = progress;
@@ -58,8 +58,8 @@ function showLines(): MigrationDisplay {
         ? `${hold.downtimeMs === null} ${hold.problem?.message}`
         : round;
       const step = `${phase} ${detail} ${isWaiting}`;
-      if (step === last) return;
-      last = step;
+      if (step === lastStep) return;
+      lastStep = step;
       process.stderr.write(`${describeProgress(progress)}\n`);
     },
     stop: () => {},
@@ -82,9 +82,9 @@ export function describeProgress(progress: MigrationProgress): string {
   if (progress.hold?.isHolding) return `holding: ${describeHold(progress)}`;
   // Rates are shown only while memory is being copied, and only once some of it has arrived.
   const isCopying = phase === 'precopy' || phase === 'postcopy';
-  if (!isCopying || progress.goodputBytesPerSec === 0) return `${STEP_NAMES[phase]}: ${reason}`;
+  if (!isCopying || progress.goodputBytesPerSec === 0) return `${PHASE_LABELS[phase]}: ${reason}`;
   const facts = [
-    `${STEP_NAMES[phase]} at ${formatRate(progress.goodputBytesPerSec)}`,
+    `${PHASE_LABELS[phase]} at ${formatRate(progress.goodputBytesPerSec)}`,
     ...(round > 0 ? [`round ${round}`] : []),
     `${formatBytes(progress.remainingBytes)} left`,
     ...(etaMs === null ? [] : [`ETA ${seconds(etaMs.low)}-${seconds(etaMs.high)} s`]),
@@ -96,23 +96,23 @@ function seconds(ms: number): string {
   return (ms / 1000).toFixed(1);
 }
 
-export function describeCheck(check: MoveCheck): string {
+export function describeMigrationCheck(check: MoveCheck): string {
   const { guest, from, to, memoryReason, disks, dirtyBytesPerSec } = check;
-  const writes =
+  const dirtyRateSuffix =
     dirtyBytesPerSec === null ? '' : `; the guest writes ${formatRate(dirtyBytesPerSec)}`;
   return [
     `${guest} can move ${from} -> ${to}${check.wouldWait ? ', after other migrations have finished' : ''}`,
     `memory  ${memoryReason === null ? 'direct path (shared RAM)' : `QEMU's migration stream: ${memoryReason}`}`,
     ...disks.map(({ name, usedBytes }) => `disk    ${name}, ${formatBytes(usedBytes)}`),
-    `size    ${formatBytes(check.totalBytes)} before compression${writes}`,
-    `time    ${describeTime(check)}`,
+    `size    ${formatBytes(check.totalBytes)} before compression${dirtyRateSuffix}`,
+    `time    ${describeExpectedDuration(check)}`,
     ...(disks.length === 0 ? [] : [`not checked: the VM's devices on ${to}`]),
     ...(check.notes ?? []),
     ...check.warnings.map((warning) => `warning: ${warning}`),
   ].join('\n');
 }
 
-function describeTime({ bytesPerSec, totalMs }: MoveCheck): string {
+function describeExpectedDuration({ bytesPerSec, totalMs }: MoveCheck): string {
   if (bytesPerSec === null)
     return 'unknown: no migration has measured this link yet; give its rate with --max-bandwidth';
   const rate = formatRate(bytesPerSec);

@@ -1,7 +1,7 @@
 /** What to do about an error that has no hint of its own. `docs/reference/errors.md` says more. */
 import type { ErrorCode } from '../util/errors.ts';
 
-export const NEXT_STEPS: Readonly<Record<ErrorCode, string>> = {
+export const DEFAULT_HINTS_BY_CODE: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_USAGE: 'Run "dwcp COMMAND --help" for the options of a command and an example.',
   ERR_DWCP_CONFIG: 'Fix the configuration, and test it with: dwcp config check',
   ERR_DWCP_IDENTITY:

@@ -1,7 +1,7 @@
 /** The output rules of every command: results to stdout, failures to stderr, JSON on request. */
 import type { Command } from 'commander';
 import { DwcpError } from '../util/errors.ts';
-import { NEXT_STEPS } from './next-steps.ts';
+import { DEFAULT_HINTS_BY_CODE } from './next-steps.ts';
 
 export interface JsonOption {
   readonly json?: true;
@@ -39,7 +39,7 @@ export function describeFailure({ code, message, hint }: DwcpError, vm: string |
   const needsName = vm !== null && code !== 'ERR_DWCP_USAGE' && !message.includes(`"${vm}"`);
   const subject = needsName ? `VM "${vm}": ` : '';
   // An agent of a newer release may send a code that this release does not know.
-  const nextStep = hint ?? NEXT_STEPS[code] ?? "See the agent's log.";
+  const nextStep = hint ?? DEFAULT_HINTS_BY_CODE[code] ?? "See the agent's log.";
   return `error ${code}: ${subject}${message}\n  ${nextStep}\n`;
 }
 

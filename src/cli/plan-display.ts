@@ -1,7 +1,7 @@
 /** Formats a placement plan and its progress for the terminal. */
 import type { MoveEstimate, Plan, PlanGoal, PlannedMove, StayingVm } from '../ports/placement.ts';
 import { formatBytes } from '../util/units.ts';
-import { formatMoment, formatSpan } from './deadline.ts';
+import { formatDuration, formatTimeAfter } from './deadline.ts';
 import { formatTable } from './output.ts';
 
 const ESTIMATE_BASIS_LABELS: Readonly<Record<MoveEstimate['basis'], string>> = {
@@ -19,15 +19,15 @@ export function describePlan(plan: Plan, now: Date): string {
     vm,
     formatBytes(memoryBytes),
     `${from} -> ${to}`,
-    describeTime(estimate?.startMs),
-    describeTime(estimate?.endMs),
+    formatTimeOffset(estimate?.startMs),
+    formatTimeOffset(estimate?.endMs),
     ESTIMATE_BASIS_LABELS[estimate?.basis ?? 'none'],
   ]);
   const header = ['VM', 'MEMORY', 'HOSTS', 'STARTS', 'ENDS', 'ESTIMATE BASED ON'];
   const count = migrations.length === 1 ? '1 migration' : `${migrations.length} migrations`;
-  const staying = stays.length === 0 ? '' : `, ${stays.length} cannot migrate`;
+  const stayingSuffix = stays.length === 0 ? '' : `, ${stays.length} cannot migrate`;
   return [
-    `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(migrations)}${staying}`,
+    `plan ${id} (${describeGoal(goal)}): ${count}${describePlanDuration(migrations)}${stayingSuffix}`,
     ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
     ...migrations.flatMap(({ vm, warnings = [] }) =>
       warnings.map((text) => `warning: ${vm}: ${text}`),
@@ -36,9 +36,9 @@ export function describePlan(plan: Plan, now: Date): string {
     ...migrations.flatMap(({ vm, problem }) =>
       problem === null ? [] : `${vm}: ${problem.message}`,
     ),
-    ...describeProof(plan),
+    ...describeOptimality(plan),
     ...migrations
-      .filter(outrunsLink)
+      .filter(dirtiesFasterThanLink)
       .map(({ vm }) => `${vm} writes memory faster than its link can copy it`),
     ...describeDeadline(plan, now),
   ].join('\n');
@@ -51,7 +51,7 @@ export function lateMigrations({ moves: migrations }: Plan): readonly PlannedMov
   return migrations.filter(({ estimate }) => estimate !== undefined && estimate.lateMs !== 0);
 }
 
-function describeProof({ isOptimal, goal, stays }: Plan): readonly string[] {
+function describeOptimality({ isOptimal, goal, stays }: Plan): readonly string[] {
   if (!isOptimal) return [];
   if (goal.type === 'rebalance') return ['proven: no other plan costs less'];
   return stays.length === 0
@@ -62,36 +62,38 @@ function describeProof({ isOptimal, goal, stays }: Plan): readonly string[] {
 function describeDeadline(plan: Plan, now: Date): readonly string[] {
   const { withinMs } = plan.goal;
   if (withinMs === undefined || plan.moves.length === 0) return [];
-  const deadline = formatMoment(now, withinMs);
+  const deadline = formatTimeAfter(now, withinMs);
   const late = lateMigrations(plan);
-  const unknown = late.filter(({ estimate }) => estimate?.endMs === null);
+  const unestimated = late.filter(({ estimate }) => estimate?.endMs === null);
   const lines = late
-    .filter((migration) => !unknown.includes(migration))
+    .filter((migration) => !unestimated.includes(migration))
     .map(({ vm, estimate }) => {
       const { endMs = null, lateMs = null } = estimate ?? {};
       if (endMs !== null && endMs > withinMs) {
-        return `${vm} will miss ${deadline} by ${formatSpan(endMs - withinMs)}`;
+        return `${vm} will miss ${deadline} by ${formatDuration(endMs - withinMs)}`;
       }
-      const latenessSuffix = lateMs === null ? '' : ` by ${formatSpan(lateMs)}`;
+      const latenessSuffix = lateMs === null ? '' : ` by ${formatDuration(lateMs)}`;
       return `${vm} may miss ${deadline}${latenessSuffix} if its link is slow`;
     });
-  const names = unknown.map(({ vm }) => vm).join(', ');
+  const names = unestimated.map(({ vm }) => vm).join(', ');
   if (names !== '') lines.push(`${names} may miss ${deadline}: no end can be estimated`);
   return lines.length > 0 ? lines : [`every migration should end before ${deadline}`];
 }
 
-function describeLength(migrations: readonly PlannedMove[]): string {
-  const last = (key: 'endMs' | 'latestEndMs'): number =>
+function describePlanDuration(migrations: readonly PlannedMove[]): string {
+  const latestOf = (key: 'endMs' | 'latestEndMs'): number =>
     Math.max(...migrations.map(({ estimate }) => estimate?.[key] ?? Number.POSITIVE_INFINITY));
-  const spans = [last('endMs'), last('latestEndMs')].filter(Number.isFinite).map(formatSpan);
+  const spans = [latestOf('endMs'), latestOf('latestEndMs')]
+    .filter(Number.isFinite)
+    .map(formatDuration);
   return spans.length === 0 ? '' : ` in ${[...new Set(spans)].join(' to ')}`;
 }
 
-function describeTime(ms: number | null = null): string {
-  return ms === null ? 'unknown' : `+${formatSpan(ms)}`;
+function formatTimeOffset(ms: number | null = null): string {
+  return ms === null ? 'unknown' : `+${formatDuration(ms)}`;
 }
 
-function outrunsLink({ estimate }: PlannedMove): boolean {
+function dirtiesFasterThanLink({ estimate }: PlannedMove): boolean {
   return estimate?.endMs === null && estimate.startMs !== null && estimate.basis !== 'none';
 }
 
@@ -101,12 +103,12 @@ export function describeGoal({ type, subject }: PlanGoal): string {
 
 function describeStayingVm({ vm, refusals, conflict }: StayingVm): readonly string[] {
   if (refusals.length === 0) return [`${vm} stays: there is no other host`];
-  const reasons = new Map<string, string[]>();
+  const hostsByReason = new Map<string, string[]>();
   for (const { host, rule, reason } of refusals) {
     const key = `${rule}: ${reason}`;
-    reasons.set(key, [...(reasons.get(key) ?? []), host]);
+    hostsByReason.set(key, [...(hostsByReason.get(key) ?? []), host]);
   }
-  const lines = [...reasons].map(([reason, hosts]) => `  ${hosts.join(', ')}: ${reason}`);
+  const lines = [...hostsByReason].map(([reason, hosts]) => `  ${hosts.join(', ')}: ${reason}`);
   return [`${vm} stays: every host is ruled out by ${conflict.join(' and ')}`, ...lines];
 }
 
@@ -114,8 +116,11 @@ function describeStayingVm({ vm, refusals, conflict }: StayingVm): readonly stri
  * Describes how a planned migration's state or destination changed since `before`. Returns null if
  * neither did.
  */
-export function describeStep(before: PlannedMove | undefined, now: PlannedMove): string | null {
-  const isSame = (before ? stateOf(before) : 'waiting') === stateOf(now);
+export function describeMigrationChange(
+  before: PlannedMove | undefined,
+  now: PlannedMove,
+): string | null {
+  const isSame = (before ? displayedStateOf(before) : 'waiting') === displayedStateOf(now);
   if (isSame && (before ?? now).to === now.to) return null;
   return describePlannedMigration(now);
 }
@@ -129,7 +134,7 @@ export function describeHeldPlan({ id, moves: migrations, stays }: Plan): string
   ].join('\n');
 }
 
-function stateOf({ state, hold }: PlannedMove): string {
+function displayedStateOf({ state, hold }: PlannedMove): string {
   return hold === undefined ? state : 'holding';
 }
 
@@ -141,5 +146,5 @@ function describePlannedMigration(migration: PlannedMove): string {
   const warnings = ((migration.state === 'moved' && migration.warnings) || [])
     .map((warning) => `\n  warning: ${warning}`)
     .join('');
-  return `${vm} ${from} -> ${to} ${stateOf(migration)}${downtime}${why}${warnings}`;
+  return `${vm} ${from} -> ${to} ${displayedStateOf(migration)}${downtime}${why}${warnings}`;
 }

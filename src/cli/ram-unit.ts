@@ -1,12 +1,12 @@
 /** The systemd unit that mounts the tmpfs for domains' shared RAM. The agent itself mounts nothing. */
 
 import { dirname, join } from 'node:path';
-import { DAEMONS } from '../hypervisors/libvirt/real/installation.ts';
+import { LIBVIRT_DAEMON_NAMES } from '../hypervisors/libvirt/real/installation.ts';
 
 export const RAM_UNIT = 'dwcp-ram.service';
 
 /** The script that mounts the tmpfs, which is beside `bin/dwcp.js`. */
-export function mountScript(program: string): string {
+export function mountScriptPath(program: string): string {
   return join(dirname(program), 'mount-ram.sh');
 }
 
@@ -15,8 +15,8 @@ export function mountScript(program: string): string {
  * a libvirt that is installed later, and a change of `memory_backing_dir`.
  */
 export function ramUnits(quotedScript: string): Readonly<Record<string, string>> {
-  const services = DAEMONS.map((daemon) => `${daemon}.service`);
-  const wanting = [...services, ...DAEMONS.map((daemon) => `${daemon}.socket`)];
+  const services = LIBVIRT_DAEMON_NAMES.map((daemon) => `${daemon}.service`);
+  const dependentUnits = [...services, ...LIBVIRT_DAEMON_NAMES.map((daemon) => `${daemon}.socket`)];
   const unit = `[Unit]
 Description=tmpfs for the shared RAM of libvirt's domains
 ConditionPathIsDirectory=/var/lib/libvirt/qemu
@@ -30,6 +30,9 @@ ExecStart=/bin/sh ${quotedScript}
 SyslogIdentifier=dwcp-ram
 TimeoutStartSec=60
 `;
-  const dropIns = wanting.map((name) => [`${name}.d/dwcp-ram.conf`, `[Unit]\nWants=${RAM_UNIT}\n`]);
+  const dropIns = dependentUnits.map((name) => [
+    `${name}.d/dwcp-ram.conf`,
+    `[Unit]\nWants=${RAM_UNIT}\n`,
+  ]);
   return { [RAM_UNIT]: unit, ...Object.fromEntries(dropIns) };
 }

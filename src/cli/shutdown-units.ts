@@ -3,14 +3,14 @@
  * their start order: first dwcp-vms.service, then libvirt-guests.service with the domains that dwcp
  * does not manage, then the agent, and last libvirt, storage and the network.
  */
-import { VMS_UNIT } from '../hypervisors/systemd-scope.ts';
+import { VM_SHUTDOWN_UNIT } from '../hypervisors/systemd-scope.ts';
 
 const STOP_AFTER_VMS_DROP_IN = `# At shutdown, this unit stays until dwcp has shut down or migrated the host's VMs.
 [Unit]
-Before=${VMS_UNIT}
+Before=${VM_SHUTDOWN_UNIT}
 `;
 
-const NEEDED_BY_VMS = [
+const UNITS_NEEDED_BY_VMS = [
   'network-online.target remote-fs.target dbus.service libvirtd.service virtqemud.service',
   // A libvirtd that starts during the shutdown kills the domains if one of these has gone.
   'systemd-machined.service virtlogd.service virtlockd.service',
@@ -19,10 +19,10 @@ const NEEDED_BY_VMS = [
 /** The text of each file, by its path in a directory of units. */
 export function shutdownUnits(prepareCommand: string): Readonly<Record<string, string>> {
   return {
-    [VMS_UNIT]: `[Unit]
+    [VM_SHUTDOWN_UNIT]: `[Unit]
 Description=Orderly shutdown of dwcp's VMs
 After=dwcp.service libvirt-guests.service virt-guest-shutdown.target
-After=${NEEDED_BY_VMS}
+After=${UNITS_NEEDED_BY_VMS}
 # Any enabled service may provide storage or a network.
 After=multi-user.target
 IgnoreOnIsolate=yes
@@ -36,13 +36,13 @@ TimeoutStopSec=infinity
 SyslogIdentifier=dwcp
 `,
     'dwcp.service.d/dwcp-shutdown.conf': `[Unit]
-After=${NEEDED_BY_VMS}
+After=${UNITS_NEEDED_BY_VMS}
 # A host whose agent is gone gets fenced, so the agent outlasts all guests.
 Before=libvirt-guests.service
 
 [Service]
 # Not Wants=: that unit's order is for the shutdown, and must not delay its start.
-ExecStartPre=-systemctl start --no-block --job-mode=ignore-dependencies ${VMS_UNIT}
+ExecStartPre=-systemctl start --no-block --job-mode=ignore-dependencies ${VM_SHUTDOWN_UNIT}
 `,
     'dwcp-guest-.scope.d/dwcp-shutdown.conf': STOP_AFTER_VMS_DROP_IN,
     // libvirt orders its domains only while libvirt-guests.service is enabled.

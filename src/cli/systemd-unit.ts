@@ -2,11 +2,11 @@
 
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { EXIT_PERMANENT } from '../agent/lifecycle/exit-status.ts';
-import { mountScript, RAM_UNIT, ramUnits } from './ram-unit.ts';
+import { EXIT_PERMANENT_FAILURE } from '../agent/lifecycle/exit-status.ts';
+import { mountScriptPath, RAM_UNIT, ramUnits } from './ram-unit.ts';
 import { shutdownUnits } from './shutdown-units.ts';
 
-export interface ServiceFiles {
+export interface ServicePaths {
   /** All paths are absolute. */
   readonly node: string;
   readonly program: string;
@@ -16,40 +16,40 @@ export interface ServiceFiles {
 }
 
 /** The files of the dwcp that is running now. */
-export function serviceFiles(config: string): ServiceFiles {
+export function servicePaths(config: string): ServicePaths {
   // The path is relative to the compiled file in dist/src/cli.
   const program = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
   return { node: realpathSync(process.execPath), program, config };
 }
 
 export const AGENT_UNIT = 'dwcp.service';
-export const LOCAL_UNITS = '/etc/systemd/system';
-export const PACKAGED_UNITS = '/usr/lib/systemd/system';
+export const LOCAL_UNIT_DIRECTORY = '/etc/systemd/system';
+export const PACKAGED_UNIT_DIRECTORY = '/usr/lib/systemd/system';
 
 /**
  * Every unit and drop-in of a host, by its path in systemd's unit directory. The package installs
  * them, and so do `dwcp init` and `dwcp join` without it. Only the agent's unit is enabled and
  * restarted. It pulls in the others, which also starts them at an upgrade.
  */
-export function systemdFiles(files: ServiceFiles): Readonly<Record<string, string>> {
+export function systemdFiles(files: ServicePaths): Readonly<Record<string, string>> {
   return {
     [AGENT_UNIT]: systemdUnit(files),
-    ...ramUnits(arg(mountScript(files.program))),
+    ...ramUnits(quoteSystemdArg(mountScriptPath(files.program))),
     ...shutdownUnits(execLine(files, 'host', 'prepare-shutdown', '--config', files.config)),
   };
 }
 
 /** A dwcp command as the value of `ExecStart=` or `ExecStop=`. */
-export function execLine({ node, program }: ServiceFiles, ...args: string[]): string {
-  return [node, program, ...args].map(arg).join(' ');
+export function execLine({ node, program }: ServicePaths, ...args: string[]): string {
+  return [node, program, ...args].map(quoteSystemdArg).join(' ');
 }
 
-export function systemdUnit(files: ServiceFiles): string {
+export function systemdUnit(files: ServicePaths): string {
   return `[Unit]
 Description=dwcp host agent
 Wants=network-online.target ${RAM_UNIT}
 After=network-online.target remote-fs.target
-RequiresMountsFor=${arg(files.dataDir ?? '/var/lib/dwcp')}
+RequiresMountsFor=${quoteSystemdArg(files.dataDir ?? '/var/lib/dwcp')}
 StartLimitIntervalSec=0
 
 [Service]
@@ -58,7 +58,7 @@ ExecStart=${execLine(files, 'agent', '--config', files.config)}
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always
 RestartSec=2
-RestartPreventExitStatus=${EXIT_PERMANENT}
+RestartPreventExitStatus=${EXIT_PERMANENT_FAILURE}
 # The agent first finds its VMs again, which takes a while on a busy host.
 TimeoutStartSec=15min
 SyslogIdentifier=dwcp
@@ -80,7 +80,7 @@ WantedBy=multi-user.target
  * Quotes one argument for `ExecStart`, so that systemd does not interpret quotes, `%` specifiers or
  * `$` variables in it.
  */
-function arg(text: string): string {
+function quoteSystemdArg(text: string): string {
   const escaped = text.replace(/["\\]/g, '\\$&').replaceAll('%', '%%').replaceAll('$', '$$$$');
   return /^[\w./:%@+=-]+$/.test(escaped) ? escaped : `"${escaped}"`;
 }

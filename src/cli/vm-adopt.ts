@@ -16,7 +16,7 @@ interface AdoptOptions extends ConnectionOptions {
   readonly disksAreCurrent?: true;
 }
 
-type Adopted =
+type AdoptionResult =
   | ({ readonly result: 'adopted'; readonly warnings: readonly string[] } & DefinedDomain)
   /** It was managed already. */
   | ({ readonly result: 'skipped' } & DefinedDomain)
@@ -52,7 +52,7 @@ export function addAdoptCommand(vm: Command): void {
     if (options.libvirt && (name === undefined) === (options.all === true)) {
       return adoptDomains(name, options);
     }
-    if (options.qmp === undefined || name === undefined) throw usage();
+    if (options.qmp === undefined || name === undefined) throw adoptUsageError();
     const guest = { qmpPath: resolve(options.qmp), sharedDisks: options.sharedDisk ?? [] };
     const adopted = await withAgent(options, (client) => client.startGuest('qemu', name, guest));
     printResult(options, adopted, `${name} is now managed by dwcp, state ${adopted.state}`);
@@ -60,25 +60,29 @@ export function addAdoptCommand(vm: Command): void {
 }
 
 async function adoptDomains(name: string | undefined, options: AdoptOptions): Promise<void> {
-  const results: Adopted[] = [];
+  const results: AdoptionResult[] = [];
   await withAgent(options, async (client) => {
     const managed = name === undefined ? await managedDomains(client) : [];
     for (const vm of name === undefined ? await client.localDomains() : [name]) {
       const managedDomain = managed.find((domain) => domain.vm === vm);
-      const result: Adopted = managedDomain
+      const result: AdoptionResult = managedDomain
         ? { result: 'skipped', ...managedDomain }
         : await adoptDomain(client, vm, options);
       results.push(result);
-      if (!options.json) process.stdout.write(`${describe(result)}\n`);
+      if (!options.json) process.stdout.write(`${describeAdoption(result)}\n`);
     }
   });
   if (options.json || results.length === 0) {
-    const shown = results.map((each) => {
+    const jsonResults = results.map((each) => {
       if (each.result !== 'failed') return each;
       const { code, message, hint } = each.error;
       return { ...each, error: { code, message, hint } };
     });
-    printResult(options, name === undefined ? shown : shown[0], 'libvirt has no domains here');
+    printResult(
+      options,
+      name === undefined ? jsonResults : jsonResults[0],
+      'libvirt has no domains here',
+    );
   }
   if (results.some(({ result }) => result === 'failed')) process.exitCode = 1;
 }
@@ -87,7 +91,7 @@ async function adoptDomain(
   client: AdminClient,
   vm: string,
   options: AdoptOptions,
-): Promise<Adopted> {
+): Promise<AdoptionResult> {
   const { sharedDisk: sharedDisks, autostart, disksAreCurrent } = options;
   let warnings: readonly string[];
   try {
@@ -96,7 +100,7 @@ async function adoptDomain(
     if (!options.all || !(error instanceof DwcpError)) throw error;
     return { result: 'failed', vm, error };
   }
-  const domain = (await domainsOf(client)).find((each) => each.vm === vm);
+  const domain = (await definedDomainsOf(client)).find((each) => each.vm === vm);
   if (domain !== undefined) return { result: 'adopted', ...domain, warnings };
   throw new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was released right after its adoption`, {
     hint: 'Adopt it again.',
@@ -106,15 +110,15 @@ async function adoptDomain(
 /** Leaves out a VM whose name this host's libvirt has given to another domain. */
 async function managedDomains(client: AdminClient): Promise<readonly DefinedDomain[]> {
   const unmanaged = await client.unmanagedDomains();
-  return (await domainsOf(client)).filter(({ vm }) => !unmanaged.includes(vm));
+  return (await definedDomainsOf(client)).filter(({ vm }) => !unmanaged.includes(vm));
 }
 
-async function domainsOf(client: AdminClient): Promise<readonly DefinedDomain[]> {
+async function definedDomainsOf(client: AdminClient): Promise<readonly DefinedDomain[]> {
   const defined = await client.definedVms();
   return defined.filter((each): each is DefinedDomain => each.spec.kind === 'libvirt');
 }
 
-function describe(adopted: Adopted): string {
+function describeAdoption(adopted: AdoptionResult): string {
   const { vm } = adopted;
   if (adopted.result === 'failed') {
     return `${vm} was not adopted: ${adopted.error.message}. ${adopted.error.hint ?? ''}`;
@@ -122,12 +126,12 @@ function describe(adopted: Adopted): string {
   if (adopted.result === 'skipped') return `${vm} is managed already`;
   const { owner, autostart, spec, warnings } = adopted;
   const state = `${owner === null ? 'shut off' : 'running'}${autostart ? ', with autostart' : ''}`;
-  const local = `it cannot fail over until these are declared or proven shared: ${spec.localDisks.join(', ')}`;
-  const allWarnings = spec.localDisks.length === 0 ? warnings : [local, ...warnings];
+  const localDisksWarning = `it cannot fail over until these are declared or proven shared: ${spec.localDisks.join(', ')}`;
+  const allWarnings = spec.localDisks.length === 0 ? warnings : [localDisksWarning, ...warnings];
   return [`${vm} is now managed by dwcp (${state})`, ...allWarnings].join('\n  ');
 }
 
-function usage(): DwcpError {
+function adoptUsageError(): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', 'say what to adopt: one VM by name, or all domains', {
     hint: 'Use "vm adopt --libvirt NAME", "vm adopt --libvirt --all" or "vm adopt NAME --qmp PATH".',
   });

@@ -26,7 +26,7 @@ export function addLifecycleCommands(vm: Command): void {
   addStopCommand(vm);
 }
 
-export async function listDefined(options: ConnectionOptions): Promise<void> {
+export async function listDefinedVms(options: ConnectionOptions): Promise<void> {
   const defined = await withAgent(options, (client) => client.definedVms());
   const row = ({ vm, spec, memoryBytes, owner }: (typeof defined)[number]): readonly string[] => {
     return [vm, spec.kind, formatBytes(memoryBytes), owner ?? '-'];
@@ -34,7 +34,7 @@ export async function listDefined(options: ConnectionOptions): Promise<void> {
   printResult(options, defined, formatTable(['NAME', 'KIND', 'MEMORY', 'OWNER'], defined.map(row)));
 }
 
-export async function listAll(options: ConnectionOptions): Promise<void> {
+export async function listClusterVms(options: ConnectionOptions): Promise<void> {
   const vms = await withAgent(options, (client) => client.clusterVms());
   const rows = vms.map(
     ({ name, state, host, movingTo, kind, memoryBytes, autostart, isUnconfirmed }) => [
@@ -47,10 +47,10 @@ export async function listAll(options: ConnectionOptions): Promise<void> {
     ],
   );
   const table = formatTable(['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART'], rows);
-  const waiting = vms.flatMap(({ name, waitsFor }) =>
+  const waitingLines = vms.flatMap(({ name, waitsFor }) =>
     waitsFor === undefined ? [] : `${name} should run: ${waitsFor}`,
   );
-  printResult(options, vms, [table, ...waiting].join('\n'));
+  printResult(options, vms, [table, ...waitingLines].join('\n'));
 }
 
 function addDefineCommand(parent: Command): void {
@@ -81,8 +81,8 @@ function addDefineCommand(parent: Command): void {
     .option('--dirty-rate <rate>', 'rate at which the test VM writes memory');
   addConnectionOptions(command).action(
     async (vm: string, args: string[], options: DefineOptions) => {
-      const { withConfigFiles } = await import('../hypervisors/qemu/config-files.ts');
-      const spec = specOf(withConfigFiles(args, ''), options);
+      const { inlineConfigFiles } = await import('../hypervisors/qemu/config-files.ts');
+      const spec = vmSpecOf(inlineConfigFiles(args, ''), options);
       await withAgent(options, (client) => client.defineVm(vm, spec, options.autostart));
       printResult(
         options,
@@ -93,7 +93,7 @@ function addDefineCommand(parent: Command): void {
   );
 }
 
-function specOf(args: readonly string[], options: DefineOptions): VmSpec {
+function vmSpecOf(args: readonly string[], options: DefineOptions): VmSpec {
   const { sharedDisk = [], localDisk = [], memoryGuest, dirtyRate } = options;
   if (args.length > 0 && memoryGuest === undefined && dirtyRate === undefined) {
     const spec = { kind: 'qemu', args, sharedDisks: sharedDisk, localDisks: localDisk } as const;
@@ -113,11 +113,11 @@ function specOf(args: readonly string[], options: DefineOptions): VmSpec {
 }
 
 function addUndefineCommand(parent: Command): void {
-  const about = 'remove the definition of a VM; a running VM keeps running';
+  const description = 'remove the definition of a VM; a running VM keeps running';
   const command = addCommand(
     parent,
     'undefine <vm>',
-    about,
+    description,
     'dwcp vm undefine vm1 --config agent.yaml',
   );
   addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
@@ -127,8 +127,13 @@ function addUndefineCommand(parent: Command): void {
 }
 
 function addStartCommand(parent: Command): void {
-  const about = 'start a defined VM on the most suitable host';
-  const command = addCommand(parent, 'start <vm>', about, 'dwcp vm start vm1 --config agent.yaml');
+  const description = 'start a defined VM on the most suitable host';
+  const command = addCommand(
+    parent,
+    'start <vm>',
+    description,
+    'dwcp vm start vm1 --config agent.yaml',
+  );
   command.option('--on <host>', 'start it on this host, if its placement rules allow');
   addConnectionOptions(command).action(
     async (vm: string, options: ConnectionOptions & { readonly on?: string }) => {
@@ -139,8 +144,13 @@ function addStartCommand(parent: Command): void {
 }
 
 function addStopCommand(parent: Command): void {
-  const about = 'shut a VM down with its power button, wherever it runs';
-  const command = addCommand(parent, 'stop <vm>', about, 'dwcp vm stop vm1 --config agent.yaml');
+  const description = 'shut a VM down with its power button, wherever it runs';
+  const command = addCommand(
+    parent,
+    'stop <vm>',
+    description,
+    'dwcp vm stop vm1 --config agent.yaml',
+  );
   command.option('--force', 'kill its process instead');
   const alreadyOff = new Option(
     '--already-off',

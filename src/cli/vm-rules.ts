@@ -16,7 +16,7 @@ export interface RuleOptions {
 }
 
 /** Each given option replaces the earlier rules of its kind. */
-export function changedRules(before: VmRules, options: RuleOptions): VmRules {
+export function applyRuleOptions(before: VmRules, options: RuleOptions): VmRules {
   const rules = options.clear === true ? NO_RULES : before;
   const { require, near, pinned, maxDowntime } = options;
   const unchangedAffinities = rules.ties.filter(({ type }) => options[type] === undefined);
@@ -25,11 +25,12 @@ export function changedRules(before: VmRules, options: RuleOptions): VmRules {
     (options[type] ?? []).map((text) => parseAffinityRule(type, text)),
   );
   return {
-    requires: require === undefined ? rules.requires : Object.fromEntries(require.map(requirement)),
+    requires:
+      require === undefined ? rules.requires : Object.fromEntries(require.map(parseRequirement)),
     near: near === undefined ? rules.near : Object.fromEntries(near.map(parseNearRule)),
     ties: [...unchangedAffinities, ...affinities],
     isPinned: pinned ?? rules.isPinned,
-    maxDowntimeMs: maxDowntime === undefined ? rules.maxDowntimeMs : downtimeMs(maxDowntime),
+    maxDowntimeMs: maxDowntime === undefined ? rules.maxDowntimeMs : parseDowntimeMs(maxDowntime),
     priority: options.priority ?? rules.priority,
   };
 }
@@ -47,22 +48,22 @@ export function describeRules(rules: VmRules): string {
   return descriptions.join(', ') || 'no rules';
 }
 
-function requirement(text: string): readonly [string, readonly string[]] {
+function parseRequirement(text: string): readonly [string, readonly string[]] {
   const [label = '', values = ''] = text.split('=', 2);
   if (label === '' || values === '') throw invalidOptionError('--require', text, 'region=de,fr');
   return [label, values.split(',')];
 }
 
-function downtimeMs(text: string): number {
+function parseDowntimeMs(text: string): number {
   if (!/^\d+(?:ms)?$/.test(text)) throw invalidOptionError('--max-downtime', text, '300');
   return Number.parseInt(text, 10);
 }
 
 function parseNearRule(text: string): readonly [string, number] {
   const [host = '', ms = ''] = text.split('=', 2);
-  const most = Number.parseFloat(ms);
-  if (host === '' || !(most > 0)) throw invalidOptionError('--near', text, 'host-c=5ms');
-  return [host, most];
+  const maxRttMs = Number.parseFloat(ms);
+  if (host === '' || !(maxRttMs > 0)) throw invalidOptionError('--near', text, 'host-c=5ms');
+  return [host, maxRttMs];
 }
 
 /** Parses an affinity rule of the form `GROUP[@LABEL][=COUNT]`, such as `web@rack=2`. */

@@ -7,55 +7,55 @@ import { dirname, join } from 'node:path';
 import { isManagedBySystemd, requestScope } from './systemd-scope.ts';
 
 /** The parent of the VMs' cgroups on a host without systemd, directly under the cgroup v2 root. */
-const GROUPS = 'dwcp-guests';
+const GUESTS_CGROUP_NAME = 'dwcp-guests';
 const POLL_INTERVAL_MS = 5;
-const POLLS_MAX = 1_000;
+const SCOPE_POLLS_MAX = 1_000;
 
-let lastRefusal: string | null = null;
+let lastCgroupMoveProblem: string | null = null;
 
 /** Why the most recently started VM could not leave the agent's cgroup; null if that VM is safe. */
-export function sharedGroup(): string | null {
-  return lastRefusal;
+export function whyVmSharesAgentCgroup(): string | null {
+  return lastCgroupMoveProblem;
 }
 
 /**
  * Moves a process and its threads out of the agent's cgroup. If that fails the VM still runs, and
- * {@link sharedGroup} gives the reason.
+ * {@link sharedCgroupReason} gives the reason.
  */
-export function leaveOurGroup(pid: number, done: () => void): void {
+export function moveOutOfAgentCgroup(pid: number, done: () => void): void {
   const finish = (problem: string | null): void => {
     // If the agent is in the root cgroup, a failed move is harmless: no service manager kills that
     // cgroup.
-    lastRefusal = groupOf('self') === '/' ? null : problem;
+    lastCgroupMoveProblem = cgroupPathOf('self') === '/' ? null : problem;
     done();
   };
-  if (isManagedBySystemd()) enterScope(pid, finish);
-  else enterOwnGroup(pid, finish);
+  if (isManagedBySystemd()) enterSystemdScope(pid, finish);
+  else enterOwnCgroup(pid, finish);
 }
 
 /**
  * Waits until the process is in its systemd scope, because memory stays charged to the cgroup in
  * which it was first touched.
  */
-function enterScope(pid: number, finish: (problem: string | null) => void): void {
+function enterSystemdScope(pid: number, finish: (problem: string | null) => void): void {
   // The timestamp keeps the name unique if an old scope outlives its process and the PID is reused.
   const unit = `dwcp-guest-${pid}-${Date.now().toString(36)}.scope`;
   const poll = (polls: number): void => {
     // /proc/PID/cgroup has one line per cgroup hierarchy. Searching all lines covers cgroup v1 too.
-    const groups = groupsOf(pid);
+    const groups = readProcCgroupFile(pid);
     if (groups === null || groups.includes(`/${unit}`)) finish(null);
-    else if (polls === POLLS_MAX) finish(`systemd did not move the VM into ${unit}`);
+    else if (polls === SCOPE_POLLS_MAX) finish(`systemd did not move the VM into ${unit}`);
     else setTimeout(poll, POLL_INTERVAL_MS, polls + 1);
   };
   requestScope(unit, pid, (problem) => {
-    if (problem === null || groupsOf(pid) === null) poll(0);
+    if (problem === null || readProcCgroupFile(pid) === null) poll(0);
     else finish(problem);
   });
 }
 
-function enterOwnGroup(pid: number, finish: (problem: string | null) => void): void {
+function enterOwnCgroup(pid: number, finish: (problem: string | null) => void): void {
   try {
-    const group = makeGroup(pid);
+    const group = createGuestCgroup(pid);
     if (group === null) return void setImmediate(finish, 'this host has no cgroup v2');
     // Enable per-VM memory accounting. On a host without the memory controller this fails
     // harmlessly.
@@ -71,15 +71,15 @@ function enterOwnGroup(pid: number, finish: (problem: string | null) => void): v
 }
 
 /** The cgroup v2 path of a process. Null when the process is gone or the host lacks cgroup v2. */
-export function groupOf(pid: number | 'self'): string | null {
-  return /^0::(.*)$/m.exec(groupsOf(pid) ?? '')?.[1] ?? null;
+export function cgroupPathOf(pid: number | 'self'): string | null {
+  return /^0::(.*)$/m.exec(readProcCgroupFile(pid) ?? '')?.[1] ?? null;
 }
 
 export function isInGuestScope(pid: number): boolean {
-  return groupsOf(pid)?.includes(':/machine.slice/dwcp-guest-') === true;
+  return readProcCgroupFile(pid)?.includes(':/machine.slice/dwcp-guest-') === true;
 }
 
-function groupsOf(pid: number | 'self'): string | null {
+function readProcCgroupFile(pid: number | 'self'): string | null {
   try {
     return readFileSync(`/proc/${pid}/cgroup`, 'utf8');
   } catch {
@@ -88,17 +88,17 @@ function groupsOf(pid: number | 'self'): string | null {
 }
 
 /** Where cgroup v2 is mounted; null where it is not. */
-export function rootOfGroups(): string | null {
+export function cgroupMountPoint(): string | null {
   return /^\S+ (\S+) cgroup2 /m.exec(readFileSync('/proc/mounts', 'utf8'))?.[1] ?? null;
 }
 
-function makeGroup(pid: number): string | null {
-  const root = rootOfGroups();
+function createGuestCgroup(pid: number): string | null {
+  const root = cgroupMountPoint();
   if (root === null) return null;
-  const groups = join(root, GROUPS);
+  const groups = join(root, GUESTS_CGROUP_NAME);
   const group = join(groups, String(pid));
   mkdirSync(group, { recursive: true });
-  removeEmpty(groups);
+  removeEmptyCgroups(groups);
   return group;
 }
 
@@ -106,10 +106,10 @@ function makeGroup(pid: number): string | null {
  * Removes the cgroups of VMs that have ended. The kernel refuses to remove a cgroup that has a
  * process.
  */
-function removeEmpty(groups: string): void {
+function removeEmptyCgroups(groups: string): void {
   for (const name of readdirSync(groups)) {
     // Skip live processes: they may be about to enter their cgroup.
-    if (!/^\d+$/.test(name) || groupOf(Number(name)) !== null) continue;
+    if (!/^\d+$/.test(name) || cgroupPathOf(Number(name)) !== null) continue;
     try {
       rmdirSync(join(groups, name));
     } catch {
@@ -119,5 +119,5 @@ function removeEmpty(groups: string): void {
 }
 
 function describeFailure({ code, path }: NodeJS.ErrnoException): string {
-  return `${path ?? GROUPS}: ${code}`;
+  return `${path ?? GUESTS_CGROUP_NAME}: ${code}`;
 }

@@ -14,12 +14,15 @@ const ABSENT_ERRNOS = [
 ];
 /** EINVAL comes from a file system without O_DIRECT, and from `readlink` of a plain file. */
 const UNREADABLE_ERRNOS = ['EACCES', 'EPERM', 'EINVAL'];
-const DEFINITE_ERRNOS: ReadonlySet<unknown> = new Set([...ABSENT_ERRNOS, ...UNREADABLE_ERRNOS]);
+const ABSENT_OR_DENIED_ERRNOS: ReadonlySet<unknown> = new Set([
+  ...ABSENT_ERRNOS,
+  ...UNREADABLE_ERRNOS,
+]);
 
 /** For a `catch`: null if the file is missing or not ours to read. Throws for any other error. */
-export function nullUnlessFailed(cause: unknown, file?: string): null {
+export function nullIfAbsentOrDenied(cause: unknown, file?: string): null {
   const { code, errno, path } = cause as NodeJS.ErrnoException;
-  if (DEFINITE_ERRNOS.has(code)) return null;
+  if (ABSENT_OR_DENIED_ERRNOS.has(code)) return null;
   const error = toDwcpError(cause);
   if (error.code === 'ERR_DWCP_INTERNAL') throw error;
   const what = `cannot read ${file ?? path ?? 'a file'}: ${errno ? code : error.message}`;
@@ -30,12 +33,12 @@ export function nullUnlessFailed(cause: unknown, file?: string): null {
   });
 }
 
-/** The result of `read`, or null as for {@link nullUnlessFailed}. */
+/** The result of `read`, or null as for {@link nullIfAbsentOrDenied}. */
 export function readOrNull<T>(read: () => T): T | null {
   try {
     return read();
   } catch (error) {
-    return nullUnlessFailed(error);
+    return nullIfAbsentOrDenied(error);
   }
 }
 

@@ -16,10 +16,10 @@ export interface SlicedMemory {
 export class FirstRound {
   readonly #memory: SlicedMemory;
   /** When the tracking of each slice began. */
-  readonly #trackedAtUs: number[] = [];
+  readonly #sliceTrackingStartsUs: number[] = [];
   #remainingPages: number;
   #skippedPages = 0;
-  #isTracking = false;
+  #isPreparingSlice = false;
 
   constructor(memory: SlicedMemory) {
     this.#memory = memory;
@@ -38,23 +38,23 @@ export class FirstRound {
 
   /** For how long the average page has been tracked. */
   get trackedUs(): number {
-    const sumUs = this.#trackedAtUs.reduce((sum, atUs) => sum + atUs, 0);
-    return this.#memory.host.nowUs() - sumUs / this.#trackedAtUs.length;
+    const sumUs = this.#sliceTrackingStartsUs.reduce((sum, atUs) => sum + atUs, 0);
+    return this.#memory.host.nowUs() - sumUs / this.#sliceTrackingStartsUs.length;
   }
 
   /** False after the last slice, and while `next` has not completed. */
   get hasNext(): boolean {
-    return this.#remainingPages > 0 && !this.#isTracking;
+    return this.#remainingPages > 0 && !this.#isPreparingSlice;
   }
 
   next(done: Completion<PageSet>): void {
     const { host, pageCount, trackNextSlice } = this.#memory;
     const pages = host.createPageSet(pageCount);
-    this.#isTracking = true;
+    this.#isPreparingSlice = true;
     trackNextSlice(pages, (slice) => {
-      this.#isTracking = false;
+      this.#isPreparingSlice = false;
       if (!slice.ok) return done(slice);
-      this.#trackedAtUs.push(host.nowUs());
+      this.#sliceTrackingStartsUs.push(host.nowUs());
       this.#remainingPages = slice.value.pagesLeft;
       this.#skippedPages += slice.value.skippedPages;
       done(succeeded(pages));

@@ -4,7 +4,12 @@
  */
 import { DwcpError } from '../util/errors.ts';
 import { formatBytes } from '../util/units.ts';
-import { availableBytes, hugePages, smallPagesTotalBytes, untouchedBytes } from './host-memory.ts';
+import {
+  memAvailableBytes,
+  readHugePagePools,
+  smallPagesTotalBytes,
+  untouchedVmRamBytes,
+} from './host-memory.ts';
 import type { RamPart } from './vmm/ram-arguments.ts';
 
 export interface MemoryHost {
@@ -21,11 +26,11 @@ let reservedBytes = 0;
  * the reservation.
  */
 export function reserveMemory(bytes: number): () => void {
-  let held = bytes;
-  reservedBytes += held;
+  let outstandingBytes = bytes;
+  reservedBytes += outstandingBytes;
   return () => {
-    reservedBytes -= held;
-    held = 0;
+    reservedBytes -= outstandingBytes;
+    outstandingBytes = 0;
   };
 }
 
@@ -34,7 +39,7 @@ export function reserveMemory(bytes: number): () => void {
  * host is overcommitted.
  */
 export function freeMemoryBytes(root: string = '/'): number {
-  return availableBytes(root) - reservedBytes - untouchedBytes(root);
+  return memAvailableBytes(root) - reservedBytes - untouchedVmRamBytes(root);
 }
 
 /** What the host may still promise to VMs, excluding huge pages, which cannot be overcommitted. */
@@ -44,10 +49,10 @@ function committableBytes({ memoryOvercommit = 1, root = '/' }: MemoryHost): num
 }
 
 /** What the host may still promise to VMs, including free huge pages. */
-export function capacityBytes(host: MemoryHost = {}): number {
+export function committableWithHugeBytes(host: MemoryHost = {}): number {
   const { root = '/' } = host;
-  const pooled = hugePages(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
-  return committableBytes(host) + pooled;
+  const freeHugeBytes = readHugePagePools(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
+  return committableBytes(host) + freeHugeBytes;
 }
 
 /** The bytes of a guest's RAM that are not in huge pages. */
@@ -62,7 +67,9 @@ export function memoryShortageError(
   host: MemoryHost,
 ): DwcpError | null {
   const { memoryOvercommit = 1, root = '/' } = host;
-  const pools = new Map(hugePages(root).map(({ pageBytes, freeBytes }) => [pageBytes, freeBytes]));
+  const pools = new Map(
+    readHugePagePools(root).map(({ pageBytes, freeBytes }) => [pageBytes, freeBytes]),
+  );
   for (const pageBytes of new Set(ram.map(({ hugePageBytes }) => hugePageBytes))) {
     const wantedBytes = totalSizeBytes(
       ram.filter(({ hugePageBytes }) => hugePageBytes === pageBytes),
@@ -71,8 +78,8 @@ export function memoryShortageError(
     if (pageBytes === 0 || wantedBytes <= pooledBytes) continue;
     const requestText = `${formatBytes(wantedBytes)} in huge pages of ${formatBytes(pageBytes)}`;
     const pages = Math.ceil((wantedBytes - pooledBytes) / pageBytes);
-    const count = `/sys/kernel/mm/hugepages/hugepages-${pageBytes / 1024}kB/nr_hugepages`;
-    const hint = `Increase ${count} by ${pages} on the destination, or choose another host.`;
+    const nrHugepagesPath = `/sys/kernel/mm/hugepages/hugepages-${pageBytes / 1024}kB/nr_hugepages`;
+    const hint = `Increase ${nrHugepagesPath} by ${pages} on the destination, or choose another host.`;
     return noFreeMemoryError(
       name,
       requestText,
@@ -83,19 +90,31 @@ export function memoryShortageError(
   const neededBytes = smallPagesBytes(ram);
   const freeBytes = committableBytes(host);
   if (neededBytes <= freeBytes) return null;
-  const setting =
+  const overcommitText =
     memoryOvercommit === 1 ? '' : `, with its memoryOvercommit of ${memoryOvercommit}`;
-  const free = `${formatBytes(freeBytes)} are free and unreserved on the destination${setting}`;
+  const freeText = `${formatBytes(freeBytes)} are free and unreserved on the destination${overcommitText}`;
   const hint =
     'Free memory on the destination, raise memoryOvercommit in its configuration, or choose another host.';
   const pooledBytes = Math.max(0, ...pools.values());
-  const isInPool = pooledBytes >= neededBytes;
-  const pool = ` Its ${formatBytes(pooledBytes)} of free huge pages can be used only by VMs configured for huge pages.`;
-  return noFreeMemoryError(name, formatBytes(neededBytes), free, isInPool ? hint + pool : hint);
+  const fitsInHugePages = pooledBytes >= neededBytes;
+  const hugePagesHint = ` Its ${formatBytes(pooledBytes)} of free huge pages can be used only by VMs configured for huge pages.`;
+  return noFreeMemoryError(
+    name,
+    formatBytes(neededBytes),
+    freeText,
+    fitsInHugePages ? hint + hugePagesHint : hint,
+  );
 }
 
-function noFreeMemoryError(name: string, needs: string, free: string, hint: string): DwcpError {
-  return new DwcpError('ERR_DWCP_NO_ROOM', `"${name}" needs ${needs}, and ${free}`, { hint });
+function noFreeMemoryError(
+  name: string,
+  neededText: string,
+  freeText: string,
+  hint: string,
+): DwcpError {
+  return new DwcpError('ERR_DWCP_NO_ROOM', `"${name}" needs ${neededText}, and ${freeText}`, {
+    hint,
+  });
 }
 
 function totalSizeBytes(ram: readonly RamPart[]): number {

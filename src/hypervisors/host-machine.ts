@@ -5,8 +5,8 @@
 import { execFile } from 'node:child_process';
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { QemuBinary, QemuOffer, QemuProbe } from '../ports/vmm/host.ts';
-import { complete } from '../util/promised.ts';
+import type { QemuBinary, QemuCapabilities, QemuProbe } from '../ports/vmm/host.ts';
+import { completeFromPromise } from '../util/promised.ts';
 import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 
 const HELP_TIMEOUT_MS = 30_000;
@@ -14,20 +14,20 @@ const HELP_TIMEOUT_MS = 30_000;
  * How long a caller waits for QEMU to list its machine types and CPU features. It must be shorter
  * than the four seconds that the host making a placement plan waits for this host's answer.
  */
-const WAIT_MS = 3_000;
+const QEMU_PROBE_WAIT_MS = 3_000;
 
 /**
  * This host's architecture and CPU models, under the keys that a VM's `GuestDescription.machine`
  * uses.
  */
-export function hostMachine(): QemuOffer['machine'] {
+export function hostArchitectureAndCpus(): QemuCapabilities['machine'] {
   const processors = [...new Set(cpus().map(({ model }) => model.trim()))];
   return { architecture: [process.arch], processor: processors };
 }
 
 /** Probes QEMU's capabilities once, at the first call of `ask`. */
 export function qemuProbe(qemu: QemuBinary): QemuProbe {
-  let offer: QemuOffer = { machine: {}, cpuFeatures: {} };
+  let offer: QemuCapabilities = { machine: {}, cpuFeatures: {} };
   let pendingProbe: Promise<void> | null = null;
   const ask = async (): Promise<void> => {
     const [machine, cpuFeatures] = await Promise.all([
@@ -38,27 +38,30 @@ export function qemuProbe(qemu: QemuBinary): QemuProbe {
   };
   return {
     offer: () => offer,
-    ask: (done) => {
+    queryCapabilities: (done) => {
       pendingProbe ??= ask();
-      complete(
-        () => Promise.race([pendingProbe, delay(WAIT_MS, null, { ref: false })]).then(() => {}),
+      completeFromPromise(
+        () =>
+          Promise.race([pendingProbe, delay(QEMU_PROBE_WAIT_MS, null, { ref: false })]).then(
+            () => {},
+          ),
         done,
       );
     },
   };
 }
 
-function queryMachineTypes(qemu: QemuBinary): Promise<QemuOffer['machine']> {
+function queryMachineTypes(qemu: QemuBinary): Promise<QemuCapabilities['machine']> {
   const options = { env: { ...process.env, ...qemu.env }, timeout: HELP_TIMEOUT_MS };
   return new Promise((resolve) => {
     execFile(qemu.binary, [...qemu.args, '-machine', 'help'], options, (error, stdout) => {
-      resolve(error === null ? { machine: machineTypes(stdout) } : {});
+      resolve(error === null ? { machine: parseMachineTypes(stdout) } : {});
     });
   });
 }
 
 /** Parses `-machine help`: a heading, then one line per machine type that starts with its name. */
-export function machineTypes(help: string): readonly string[] {
+export function parseMachineTypes(help: string): readonly string[] {
   const lines = help.trim().split('\n').slice(1);
   return lines.map((line) => line.split(/\s/, 1)[0] ?? '').filter((name) => name !== '');
 }

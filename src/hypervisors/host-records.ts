@@ -11,19 +11,19 @@ import {
 import { dirname } from 'node:path';
 import { syncPaths } from '../native.ts';
 import type { RecordFiles } from '../ports/storage.ts';
-import { complete } from '../util/promised.ts';
+import { completeFromPromise } from '../util/promised.ts';
 import { syncPath } from './image-files.ts';
 
-let failedStats = 0;
+let failedStatCount = 0;
 
 /** A text that changes whenever the record does, and costs far less than reading it. */
-export function versionOf(path: string): string {
+export function fileChangeStampOf(path: string): string {
   try {
     const stats = statSync(path, { throwIfNoEntry: false });
     return stats ? `${stats.ino}:${stats.size}:${stats.ctimeMs}` : 'absent';
   } catch {
-    failedStats += 1;
-    return `unknown:${failedStats}`;
+    failedStatCount += 1;
+    return `unknown:${failedStatCount}`;
   }
 }
 
@@ -38,11 +38,11 @@ export const HOST_RECORDS: RecordFiles = {
     if (durability === 'durable') syncPath(dirname(path));
   },
   makeDirectory: (path, durability) => {
-    const first = mkdirSync(path, { recursive: true, mode: 0o700 });
-    if (first === undefined || durability !== 'durable') return;
+    const firstCreatedDirectory = mkdirSync(path, { recursive: true, mode: 0o700 });
+    if (firstCreatedDirectory === undefined || durability !== 'durable') return;
     for (
       let createdDirectory = path;
-      createdDirectory.startsWith(first);
+      createdDirectory.startsWith(firstCreatedDirectory);
       createdDirectory = dirname(createdDirectory)
     )
       syncPath(dirname(createdDirectory));
@@ -52,5 +52,5 @@ export const HOST_RECORDS: RecordFiles = {
     rmSync(path, { force: true });
     if (durability === 'durable') syncPath(dirname(path));
   },
-  sync: (paths, done) => complete(() => syncPaths(paths), done),
+  sync: (paths, done) => completeFromPromise(() => syncPaths(paths), done),
 };

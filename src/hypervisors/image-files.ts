@@ -17,13 +17,13 @@ import {
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { inspectFile, readPieces } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
-import { nullUnlessFailed, readOrNull } from './failed-reads.ts';
+import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
 
 const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
 const GROUP_AND_OTHER_BITS = 0o077;
-const SAMPLES = 64;
-const SAMPLE_BYTES = 65_536;
+const FINGERPRINT_SAMPLE_COUNT = 64;
+const FINGERPRINT_SAMPLE_BYTES = 65_536;
 
 /**
  * The `statfs(2)` magic numbers of network file systems. FUSE is not listed, because it may be
@@ -45,23 +45,23 @@ const NETWORK_FILE_SYSTEMS = {
  */
 export function inspectImage(file: string): FoundImage | null {
   // A target that counts as missing is created and emptied.
-  if (identityOrThrow(file) === null) return null;
+  if (fileIdentityOrThrow(file) === null) return null;
   const { blocks, mtimeMs } = statSync(file);
-  const known = {
+  const statFields = {
     isDevice: isDevice(file),
     usedBytes: blocks * STAT_BLOCK_BYTES,
     writtenMs: mtimeMs,
   };
   let fd: number;
   try {
-    fd = openSync(file, constants.O_RDONLY | (known.isDevice ? constants.O_EXCL : 0));
+    fd = openSync(file, constants.O_RDONLY | (statFields.isDevice ? constants.O_EXCL : 0));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EBUSY') throw error;
-    return { ...known, isBusy: true, fileBytes: 0, qcow2: null };
+    return { ...statFields, isBusy: true, fileBytes: 0, qcow2: null };
   }
   try {
     const { sizeBytes, isLocked } = inspectFile(fd);
-    return { ...known, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(fd) };
+    return { ...statFields, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(fd) };
   } finally {
     closeSync(fd);
   }
@@ -80,16 +80,16 @@ function readQcow2Header(fd: number): FoundImage['qcow2'] {
  * A file's identifier survives a reboot, and differs from that of a later file that reuses the
  * inode.
  */
-export function identityOf(path: string): string | null {
-  return identify(path, () => null);
+export function fileIdentityOf(path: string): string | null {
+  return computeFileIdentity(path, () => null);
 }
 
 /** Like {@link identityOf}, but throws if the storage gives no answer. */
-export function identityOrThrow(path: string): string | null {
-  return identify(path, nullUnlessFailed);
+export function fileIdentityOrThrow(path: string): string | null {
+  return computeFileIdentity(path, nullIfAbsentOrDenied);
 }
 
-function identify(path: string, onError: (error: unknown) => null): string | null {
+function computeFileIdentity(path: string, onError: (error: unknown) => null): string | null {
   if (!path.startsWith('/')) return null;
   try {
     const stat = statSync(path, { bigint: true });
@@ -101,7 +101,7 @@ function identify(path: string, onError: (error: unknown) => null): string | nul
 }
 
 export function isDevice(path: string): boolean {
-  return identityOf(path)?.startsWith('device') ?? false;
+  return fileIdentityOf(path)?.startsWith('device') ?? false;
 }
 
 export function isOnNetworkStorage(file: string): boolean {
@@ -109,7 +109,7 @@ export function isOnNetworkStorage(file: string): boolean {
 }
 
 /** The `/proc` paths of a process's open files. Null if it is gone, or not ours to inspect. */
-export function filesOpenIn(pid: number): readonly string[] | null {
+export function openFdPathsOf(pid: number): readonly string[] | null {
   const directory = `/proc/${pid}/fd`;
   return readOrNull(() => readdirSync(directory))?.map((fd) => `${directory}/${fd}`) ?? null;
 }
@@ -119,16 +119,19 @@ export function filesOpenIn(pid: number): readonly string[] | null {
  * and the migration later compares every page. Null if the file cannot be read.
  */
 export async function fingerprintOfImage(file: string): Promise<string | null> {
-  const handle = identityOf(file) === null ? null : await open(file, 'r').catch(() => null);
+  const handle = fileIdentityOf(file) === null ? null : await open(file, 'r').catch(() => null);
   if (handle === null) return null;
   try {
     const { sizeBytes } = inspectFile(handle.fd);
-    const stepBytes = Math.max(SAMPLE_BYTES, Math.ceil(sizeBytes / SAMPLES));
+    const stepBytes = Math.max(
+      FINGERPRINT_SAMPLE_BYTES,
+      Math.ceil(sizeBytes / FINGERPRINT_SAMPLE_COUNT),
+    );
     const offsets = Array.from(
       { length: Math.ceil(sizeBytes / stepBytes) },
       (_, at) => at * stepBytes,
     );
-    const samples = await readPieces(handle.fd, offsets, SAMPLE_BYTES);
+    const samples = await readPieces(handle.fd, offsets, FINGERPRINT_SAMPLE_BYTES);
     return createHash('sha256').update(String(sizeBytes)).update(samples).digest('hex');
   } finally {
     await handle.close();
@@ -136,7 +139,7 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
 }
 
 /** The id of the mount that a file or directory is on. Null if it cannot be opened. */
-export function mountOf(path: string): Promise<string | null> {
+export function mountIdOf(path: string): Promise<string | null> {
   return withFile(path, 'r', async ({ fd }) => {
     const info = await readFile(`/proc/self/fdinfo/${fd}`, 'utf8');
     return /^mnt_id:\s*(\d+)/m.exec(info)?.[1] ?? null;

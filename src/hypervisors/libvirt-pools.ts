@@ -2,25 +2,25 @@
 import { posix } from 'node:path';
 import type { Pool } from '../protocols/libvirt/disks/pool-volumes.ts';
 import { attributeAt, descendants, find, findAll, parseXml } from '../protocols/libvirt/xml.ts';
-import { type HostFiles, orNull } from '../system/host-files.ts';
+import { type HostFiles, nullOnError } from '../system/host-files.ts';
 
 /** The defined pools, and the active ones. An active pool ignores later edits, so it comes last. */
-const DIRECTORIES = ['/etc/libvirt/storage', '/run/libvirt/storage'];
+const POOL_XML_DIRECTORIES = ['/etc/libvirt/storage', '/run/libvirt/storage'];
 
 /** `root` is the root directory of a libvirt in a container. */
 export function readPools(host: HostFiles, root = ''): readonly Pool[] {
   const pools = new Map<string, Pool>();
-  for (const directory of DIRECTORIES.map((each) => root + each)) {
-    for (const file of host.names(directory).filter((each) => each.endsWith('.xml'))) {
+  for (const directory of POOL_XML_DIRECTORIES.map((each) => root + each)) {
+    for (const file of host.listDirectory(directory).filter((each) => each.endsWith('.xml'))) {
       const name = posix.basename(file, '.xml');
-      pools.set(name, poolOf(name, host.readText(`${directory}/${file}`) ?? ''));
+      pools.set(name, parsePoolXml(name, host.readText(`${directory}/${file}`) ?? ''));
     }
   }
   return [...pools.values()];
 }
 
-function poolOf(name: string, xml: string): Pool {
-  const root = orNull(() => parseXml(xml));
+function parsePoolXml(name: string, xml: string): Pool {
+  const root = nullOnError(() => parseXml(xml));
   if (root === null) return { name, type: null, path: '', servers: [], device: '' };
   const pool = find(root, 'pool') ?? root;
   const path = descendants(pool).find((each) => each.name === 'path')?.text;

@@ -23,14 +23,14 @@ import {
 } from '../util/errors.ts';
 import { integerInRange, numberInRange, type Range } from '../util/input/number.ts';
 import { validateInput } from '../util/input/validator.ts';
-import { leaveOurGroup } from './control-group.ts';
+import { moveOutOfAgentCgroup } from './control-group.ts';
 import { type MemoryHost, memoryShortageError } from './free-memory.ts';
 import type { MemoryGuest } from './memory/guest.ts';
 import {
   type GuestFile,
   guestDirectory,
   listGuestFiles,
-  listUnfiledGuests,
+  listUnrecordedGuests,
   readGuestFile,
   removeGuestFiles,
   writeGuestFile,
@@ -40,7 +40,9 @@ import { openFrozenGuest, openGuest } from './memory/process.ts';
 import { allThreadsStopped, identifyProcess, isAlive, kill } from './process-control.ts';
 
 // The path is relative to dist/src/hypervisors.
-const BINARY = fileURLToPath(new URL('../../../native/build/Release/dwcp-guest', import.meta.url));
+const GUEST_BINARY_PATH = fileURLToPath(
+  new URL('../../../native/build/Release/dwcp-guest', import.meta.url),
+);
 
 /** A test VM: a process whose workload keeps writing and checking its own memory. */
 export interface MemoryGuestOptions {
@@ -74,19 +76,23 @@ export function memoryGuest(options: MemoryGuestOptions): GuestHandle {
     check: () => checkOptions(options),
     open: ({ dataDir }) =>
       new Promise<Guest>((resolve, reject) => {
-        launch({ dataDir, name, sizeBytes: memoryBytes, flags }, (outcome) =>
+        launchGuestProcess({ dataDir, name, sizeBytes: memoryBytes, flags }, (outcome) =>
           outcome.ok ? resolve(outcome.value) : reject(outcome.error),
         );
       }),
   };
 }
 
-const SIZE: Range = { min: 2 ** 20, max: Number.MAX_SAFE_INTEGER, multipleOf: PAGE_BYTES };
+const MEMORY_BYTES_RANGE: Range = {
+  min: 2 ** 20,
+  max: Number.MAX_SAFE_INTEGER,
+  multipleOf: PAGE_BYTES,
+};
 const NON_NEGATIVE_RANGE: Range = { min: 0, max: Number.MAX_SAFE_INTEGER };
 
 function checkOptions(options: MemoryGuestOptions): void {
   const { memoryBytes, dirtyBytesPerSec = 0, workingSetBytes = 0, zeroShare = 0 } = options;
-  validateInput(integerInRange(SIZE), 'memoryBytes', memoryBytes);
+  validateInput(integerInRange(MEMORY_BYTES_RANGE), 'memoryBytes', memoryBytes);
   validateInput(integerInRange(NON_NEGATIVE_RANGE), 'dirtyBytesPerSec', dirtyBytesPerSec);
   validateInput(integerInRange(NON_NEGATIVE_RANGE), 'workingSetBytes', workingSetBytes);
   validateInput(numberInRange({ min: 0, max: 1 }), 'zeroShare', zeroShare);
@@ -128,13 +134,13 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const refusal = preflight(options.description, this.#host);
+    const refusal = incomingRefusal(options.description, this.#host);
     if (refusal !== null) {
       setImmediate(() => done(failed(refusal)));
       return;
     }
     const { name, memoryBytes } = options.description;
-    launch(
+    launchGuestProcess(
       { dataDir: this.#dataDir, name, sizeBytes: memoryBytes, flags: ['--incoming'] },
       (outcome) => {
         if (!outcome.ok) return done(outcome);
@@ -144,7 +150,7 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   checkIncoming(description: GuestDescription, done: Completion<null>): void {
-    const refusal = preflight(description, this.#host);
+    const refusal = incomingRefusal(description, this.#host);
     setImmediate(() => done(refusal === null ? succeeded(null) : failed(refusal)));
   }
 
@@ -157,12 +163,12 @@ class MemoryHypervisor implements Hypervisor {
     // Compare file names only, because a previous agent may have used another path to the
     // directory.
     const namesToKeep = new Set([...keep].map((path) => basename(path)));
-    const all = outcomeOf(() => [
+    const guestListing = outcomeOf(() => [
       ...listGuestFiles(this.#dataDir),
-      ...listUnfiledGuests(this.#dataDir),
+      ...listUnrecordedGuests(this.#dataDir),
     ]);
-    if (!all.ok) return void setImmediate(done, all);
-    const orphans = all.value.filter(
+    if (!guestListing.ok) return void setImmediate(done, guestListing);
+    const orphans = guestListing.value.filter(
       (guest) =>
         !namesToKeep.has(basename(guest.socketPath)) && !(guest.isProtected && isAlive(guest)),
     );
@@ -195,7 +201,7 @@ function unresponsiveGuestError(reference: GuestReference, cause: DwcpError): Dw
   );
 }
 
-function preflight(description: GuestDescription, host: MemoryHost): DwcpError | null {
+function incomingRefusal(description: GuestDescription, host: MemoryHost): DwcpError | null {
   if (description.pageBytes !== PAGE_BYTES) {
     const message = `the destination cannot run "${description.name}": the VM has a memory page size of ${description.pageBytes} bytes, and the destination uses ${PAGE_BYTES}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
@@ -224,30 +230,34 @@ interface LaunchOptions {
   readonly flags: readonly string[];
 }
 
-function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
+function launchGuestProcess(options: LaunchOptions, done: Completion<MemoryGuest>): void {
   const directory = guestDirectory(options.dataDir);
-  let log: number;
+  let logFd: number;
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
-    log = openSync(join(directory, 'guests.log'), 'a', 0o600);
+    logFd = openSync(join(directory, 'guests.log'), 'a', 0o600);
   } catch (cause) {
     setImmediate(() => done(failed(unwritablePathError(directory, cause))));
     return;
   }
   const socketPath = join(directory, `${randomBytes(6).toString('hex')}.sock`);
-  const required = ['--name', options.name, '--size', String(options.sizeBytes)];
-  const child = spawn(BINARY, [...required, '--socket', socketPath, ...options.flags], {
-    detached: true,
-    stdio: ['ignore', log, log],
-  });
-  closeSync(log);
+  const requiredArgs = ['--name', options.name, '--size', String(options.sizeBytes)];
+  const child = spawn(
+    GUEST_BINARY_PATH,
+    [...requiredArgs, '--socket', socketPath, ...options.flags],
+    {
+      detached: true,
+      stdio: ['ignore', logFd, logFd],
+    },
+  );
+  closeSync(logFd);
   child.unref();
-  let isOver = false;
+  let hasChildEnded = false;
   child.on('error', () => {
-    isOver = true;
+    hasChildEnded = true;
   });
   child.on('exit', () => {
-    isOver = true;
+    hasChildEnded = true;
     removeGuestFiles(socketPath);
   });
   const { name } = options;
@@ -265,7 +275,7 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
   const open = (): void =>
     openGuest(
       { name, socketPath },
-      () => !isOver,
+      () => !hasChildEnded,
       (outcome) => {
         if (!outcome.ok) {
           child.kill('SIGKILL');
@@ -278,7 +288,7 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
       },
     );
   if (pid === undefined) open();
-  else leaveOurGroup(pid, open);
+  else moveOutOfAgentCgroup(pid, open);
 }
 
 /**

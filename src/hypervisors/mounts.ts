@@ -9,18 +9,18 @@ import { dirname, join, resolve } from 'node:path';
 import type { GuestDescription, Hypervisor } from '../ports/hypervisor.ts';
 import type { XmlElement } from '../ports/libvirt/xml.ts';
 import { parseXml } from '../protocols/libvirt/xml.ts';
-import { HOST_FILES, type HostFiles, orNull } from '../system/host-files.ts';
-import { configuredMounts, mountedTypes } from '../system/mount-table.ts';
+import { HOST_FILES, type HostFiles, nullOnError } from '../system/host-files.ts';
+import { configuredMounts, fileSystemTypesByMount } from '../system/mount-table.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
-import { complete } from '../util/promised.ts';
+import { completeFromPromise } from '../util/promised.ts';
 import { readPools } from './libvirt-pools.ts';
 import { UsedMounts } from './used-mounts.ts';
 import { descriptorLinks } from './vmm/find-process.ts';
 
 const AUTOMOUNT_TIMEOUT_MS = 5_000;
 /** The kernel's limit. */
-const LINKS_MAX = 40;
+const SYMLINK_DEPTH_MAX = 40;
 
 /** Rejects if a path in `settings`, a VM's definition or launch data, needs a mount that is down. */
 export async function requireMounts(
@@ -29,15 +29,16 @@ export async function requireMounts(
   used: UsedMounts,
   host: HostFiles = HOST_FILES,
 ): Promise<void> {
-  const down = await findMissingMounts(expectedMounts(used, host), host);
-  if (down.size === 0) return;
+  const missingMounts = await findMissingMounts(expectedMounts(used, host), host);
+  if (missingMounts.size === 0) return;
   for (const path of new Set(findAbsolutePaths(settings, host))) {
-    const point = await resolvePathUntil(
+    const mountPoint = await resolvePathUntil(
       path,
-      async (place) => down.has(place) && !(await triggerAutomount(place, host)),
+      async (currentPath) =>
+        missingMounts.has(currentPath) && !(await triggerAutomount(currentPath, host)),
     );
-    if (down.has(point) && !isUp(mountedTypes(host).get(point)))
-      throw notMountedError(vm, path, point, down.get(point) ?? '');
+    if (missingMounts.has(mountPoint) && !isMounted(fileSystemTypesByMount(host).get(mountPoint)))
+      throw notMountedError(vm, path, mountPoint, missingMounts.get(mountPoint) ?? '');
   }
 }
 
@@ -46,7 +47,10 @@ export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hyperv
   const used = new UsedMounts(dataDir);
   const disksDirectory = resolve(dataDir, 'disks');
   const check = ({ name, launch, disks = [] }: GuestDescription, done: Completion<void>): void =>
-    complete(() => requireMounts(name, [launch, disks.length > 0 && disksDirectory], used), done);
+    completeFromPromise(
+      () => requireMounts(name, [launch, disks.length > 0 && disksDirectory], used),
+      done,
+    );
   return {
     kind: hypervisor.kind,
     adopt: (reference, done) => hypervisor.adopt(reference, done),
@@ -54,88 +58,95 @@ export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hyperv
     protect: (reference) => {
       hypervisor.protect?.(reference);
       // A full disk must not stop the VM. The next agent or VM tries again.
-      used.remember(orNull(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
+      used.remember(nullOnError(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
     },
     removeOrphans: (keep, done) => hypervisor.removeOrphans(keep, done),
     prepareIncoming: (options, done) =>
-      check(options.description, (up) =>
-        up.ok ? hypervisor.prepareIncoming(options, done) : done(up),
+      check(options.description, (mountCheck) =>
+        mountCheck.ok ? hypervisor.prepareIncoming(options, done) : done(mountCheck),
       ),
     checkIncoming: (description, done, mayPostcopy) =>
-      check(description, (up) =>
-        up.ok ? hypervisor.checkIncoming?.(description, done, mayPostcopy) : done(up),
+      check(description, (mountCheck) =>
+        mountCheck.ok
+          ? hypervisor.checkIncoming?.(description, done, mayPostcopy)
+          : done(mountCheck),
       ),
   };
 }
 
 /** Each mount point that should be up, with what to do if it is not. */
-type MountRemedies = ReadonlyMap<string, string>;
+type RemediesByMountPoint = ReadonlyMap<string, string>;
 
-function expectedMounts(used: UsedMounts, host: HostFiles): MountRemedies {
+function expectedMounts(used: UsedMounts, host: HostFiles): RemediesByMountPoint {
   const remedies = new Map<string, string>();
-  for (const point of used.list()) {
+  for (const mountPoint of used.list()) {
     remedies.set(
-      point,
-      `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: rm ${shellQuote(used.fileOf(point))}`,
+      mountPoint,
+      `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: rm ${shellQuote(used.fileOf(mountPoint))}`,
     );
   }
   for (const { name, type, path } of readPools(host)) {
     if (type === 'fs' || type === 'netfs')
       remedies.set(path, `Start its pool on that host: virsh pool-start ${shellQuote(name)}`);
   }
-  for (const point of configuredMounts(host)) {
+  for (const mountPoint of configuredMounts(host)) {
     remedies.set(
-      point,
-      `Mount it on that host: systemctl start ${shellQuote(point)}. If it is obsolete, remove it from /etc/fstab or delete its mount unit.`,
+      mountPoint,
+      `Mount it on that host: systemctl start ${shellQuote(mountPoint)}. If it is obsolete, remove it from /etc/fstab or delete its mount unit.`,
     );
   }
   return remedies;
 }
 
 /** The kernel lists a mount point by its real path, which a configuration need not use. */
-async function findMissingMounts(expected: MountRemedies, host: HostFiles): Promise<MountRemedies> {
-  const types = mountedTypes(host);
-  const isAutomount = async (place: string): Promise<boolean> => types.get(place) === 'autofs';
-  const down = new Map<string, string>();
-  for (const [point, remedy] of expected) {
-    if (isUp(types.get(point))) continue;
-    const real = await resolvePathUntil(point, isAutomount);
+async function findMissingMounts(
+  expected: RemediesByMountPoint,
+  host: HostFiles,
+): Promise<RemediesByMountPoint> {
+  const typesByMountPoint = fileSystemTypesByMount(host);
+  const isAutomount = async (currentPath: string): Promise<boolean> =>
+    typesByMountPoint.get(currentPath) === 'autofs';
+  const missingMounts = new Map<string, string>();
+  for (const [mountPoint, remedy] of expected) {
+    if (isMounted(typesByMountPoint.get(mountPoint))) continue;
+    const real = await resolvePathUntil(mountPoint, isAutomount);
     // What is mounted below an automount, as in /net, comes up on its use or not at all.
-    if (!isUp(types.get(real)) && !resolve(point).startsWith(`${real}/`)) down.set(real, remedy);
+    if (!isMounted(typesByMountPoint.get(real)) && !resolve(mountPoint).startsWith(`${real}/`))
+      missingMounts.set(real, remedy);
   }
-  return down;
+  return missingMounts;
 }
 
-function isUp(type: string | undefined): boolean {
+function isMounted(type: string | undefined): boolean {
   return type !== undefined && type !== 'autofs';
 }
 
 /** Triggers an automount. A child process does it, because the access blocks while storage is away. */
-async function triggerAutomount(point: string, host: HostFiles): Promise<boolean> {
-  if (mountedTypes(host).get(point) === 'autofs') {
+async function triggerAutomount(mountPoint: string, host: HostFiles): Promise<boolean> {
+  if (fileSystemTypesByMount(host).get(mountPoint) === 'autofs') {
     const limit = { timeout: AUTOMOUNT_TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
-    await new Promise((ended) => execFile('stat', [`${point}/.`], limit, ended));
+    await new Promise((ended) => execFile('stat', [`${mountPoint}/.`], limit, ended));
   }
-  return isUp(mountedTypes(host).get(point));
+  return isMounted(fileSystemTypesByMount(host).get(mountPoint));
 }
 
-/** Resolves a path that need not exist, but only as far as the first place where it `stops`. */
+/** Resolves a path that need not exist, but only as far as the first place where it `shouldStopAt`. */
 async function resolvePathUntil(
   path: string,
-  stops: (place: string) => Promise<boolean>,
+  shouldStopAt: (currentPath: string) => Promise<boolean>,
 ): Promise<string> {
   const rest = path.split('/');
-  let place = '/';
-  for (let links = 0; rest.length > 0 && links < LINKS_MAX; ) {
-    place = join(place, rest.shift() ?? '');
-    if (await stops(place)) break;
-    const target = await readlink(place).catch(() => null);
+  let currentPath = '/';
+  for (let links = 0; rest.length > 0 && links < SYMLINK_DEPTH_MAX; ) {
+    currentPath = join(currentPath, rest.shift() ?? '');
+    if (await shouldStopAt(currentPath)) break;
+    const target = await readlink(currentPath).catch(() => null);
     if (target === null) continue;
     links += 1;
     rest.unshift(...target.split('/'));
-    place = target.startsWith('/') ? '/' : dirname(place);
+    currentPath = target.startsWith('/') ? '/' : dirname(currentPath);
   }
-  return place;
+  return currentPath;
 }
 
 /** Every absolute path in QEMU's arguments or a domain's XML, whichever option names it. */
@@ -161,7 +172,7 @@ function pathsInXml(
   ];
 }
 
-function notMountedError(vm: string, path: string, point: string, hint: string): DwcpError {
-  const what = `"${vm}" needs ${path}, but ${point} is not mounted`;
+function notMountedError(vm: string, path: string, mountPoint: string, hint: string): DwcpError {
+  const what = `"${vm}" needs ${path}, but ${mountPoint} is not mounted`;
   return new DwcpError('ERR_DWCP_NOT_MOUNTED', what, { hint });
 }

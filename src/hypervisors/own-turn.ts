@@ -3,16 +3,16 @@
  * often become ready together, and in one turn they would hold up Raft's heartbeats.
  */
 
-const waiting: (() => void)[] = [];
+const turnWaiters: (() => void)[] = [];
 
 /** Resolves for one caller in each turn, in the order of the calls. */
 export function awaitOwnLoopTurn(): Promise<void> {
   return new Promise((resolve) => {
-    if (waiting.push(resolve) === 1) setImmediate(next);
+    if (turnWaiters.push(resolve) === 1) setImmediate(resolveNextWaiter);
   });
 }
 
-function next(): void {
-  waiting.shift()?.();
-  if (waiting.length > 0) setImmediate(next);
+function resolveNextWaiter(): void {
+  turnWaiters.shift()?.();
+  if (turnWaiters.length > 0) setImmediate(resolveNextWaiter);
 }

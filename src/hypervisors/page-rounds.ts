@@ -23,9 +23,9 @@ import { FirstRound } from './first-round.ts';
 
 const PAGE_BYTES = 4096;
 /** One slice waits behind the one that is being sent, so that the link never idles. */
-const SLICES_QUEUED = 2;
+const SLICES_IN_FLIGHT_MAX = 2;
 /** A scan this long matters to the downtime, so a single measurement of it is not trusted. */
-const LONG_SCAN_US = 20_000;
+const RESCAN_THRESHOLD_US = 20_000;
 
 export interface TrackedMemory {
   readonly guestName: string;
@@ -56,7 +56,7 @@ interface Round {
   /** Null unless the round is sent slice by slice. */
   readonly slices: FirstRound | null;
   /** The batches of pages that are being found or sent, and are not acknowledged yet. */
-  openBatches: number;
+  unacknowledgedBatches: number;
   sentPages: number;
   /** How long the dirty page scan at its start took. Null if it began without one. */
   scanUs: number | null;
@@ -67,13 +67,13 @@ export class PageRounds {
   readonly #digestKey: DigestKey;
   readonly #host: PageHost;
   readonly #memory: TrackedMemory;
-  readonly #dirty: PageSet;
+  readonly #dirtyPages: PageSet;
   readonly #sender: PageSender;
   readonly #onFailure: (error: DwcpError) => void;
   #round: Round | null = null;
   #dirtyBytesPerSec = 0;
-  #slices: FirstRound | null = null;
-  #isScanned = false;
+  #firstRoundSlices: FirstRound | null = null;
+  #hasTrackingBegun = false;
   /** Set once a round or a scan has failed. Its pages may be in no dirty set, so no round may follow. */
   #failure: DwcpError | null = null;
   #isClosed = false;
@@ -87,7 +87,7 @@ export class PageRounds {
     this.#host = host;
     this.#memory = memory;
     this.#onFailure = onFailure;
-    this.#dirty = host.createPageSet(region.sizeBytes / PAGE_BYTES);
+    this.#dirtyPages = host.createPageSet(region.sizeBytes / PAGE_BYTES);
     try {
       this.#sender = link.sendPages(
         { transferId, epoch, digestKey, profile, region, isZeroCopy: true },
@@ -113,11 +113,11 @@ export class PageRounds {
       const compared = attempt(() => {
         if (this.#isClosed) throw this.aborted();
         const pages = { region: this.#memory.region, firstPage, key: this.holdKey };
-        return this.#host.removeEqualPages(pages, hashes, this.#dirty);
+        return this.#host.removeEqualPages(pages, hashes, this.#dirtyPages);
       });
       this.#host.later(() => done(compared));
     };
-    if (this.#isScanned || this.#isClosed) return compare();
+    if (this.#hasTrackingBegun || this.#isClosed) return compare();
     this.#scan('running', (scanned) => {
       if (!scanned.ok) return done(scanned);
       this.#awaitSettled((settled) => (settled.ok ? compare() : done(settled)));
@@ -140,7 +140,7 @@ export class PageRounds {
   progress(): TransferProgress {
     const { baselineBytes: _, pendingPages, ...counters } = this.#sender.counters();
     const remainingBytes = (pendingPages + (this.#round?.slices?.remainingPages ?? 0)) * PAGE_BYTES;
-    const zeroPages = counters.zeroPages + (this.#slices?.skippedPages ?? 0);
+    const zeroPages = counters.zeroPages + (this.#firstRoundSlices?.skippedPages ?? 0);
     return { ...counters, zeroPages, remainingBytes, dirtyBytesPerSec: this.#dirtyBytesPerSec };
   }
 
@@ -185,19 +185,19 @@ export class PageRounds {
       startedUs,
       isLast,
       slices,
-      openBatches: 0,
+      unacknowledgedBatches: 0,
       sentPages: 0,
       scanUs: null,
     };
     this.#round = round;
     if (slices !== null) return this.#sendSlices(round, slices);
-    round.openBatches += 1;
+    round.unacknowledgedBatches += 1;
     this.#scan(isLast ? 'paused' : 'running', (scanned) => {
       if (!scanned.ok) return this.#failRound(round, scanned.error);
       if (this.#round !== round) return;
       round.scanUs = scanned.value.elapsedUs;
-      if (isLast) this.#send(round, this.#dirty);
-      else this.#sendWhenSettled(round, this.#dirty);
+      if (isLast) this.#send(round, this.#dirtyPages);
+      else this.#sendWhenSettled(round, this.#dirtyPages);
     });
   }
 
@@ -205,20 +205,25 @@ export class PageRounds {
   #firstRound(): FirstRound | null {
     const { host, tracker, isPeerEmpty } = this.#memory;
     const { trackNextSlice } = tracker;
-    if (this.#isScanned || trackNextSlice === undefined) return null;
-    this.#isScanned = true;
-    this.#slices = new FirstRound({
+    if (this.#hasTrackingBegun || trackNextSlice === undefined) return null;
+    this.#hasTrackingBegun = true;
+    this.#firstRoundSlices = new FirstRound({
       host,
-      pageCount: this.#dirty.pageCount,
+      pageCount: this.#dirtyPages.pageCount,
       trackNextSlice: (into, done) =>
         trackNextSlice(into, isPeerEmpty ? 'skip' : 'read', this.#failIfClosed(done)),
     });
-    return this.#slices;
+    return this.#firstRoundSlices;
   }
 
   #sendSlices(round: Round, slices: FirstRound): void {
-    if (this.#round !== round || !slices.hasNext || round.openBatches >= SLICES_QUEUED) return;
-    round.openBatches += 1;
+    if (
+      this.#round !== round ||
+      !slices.hasNext ||
+      round.unacknowledgedBatches >= SLICES_IN_FLIGHT_MAX
+    )
+      return;
+    round.unacknowledgedBatches += 1;
     slices.next((pages) => {
       if (!pages.ok) return this.#failRound(round, pages.error);
       this.#sendWhenSettled(round, pages.value);
@@ -249,9 +254,9 @@ export class PageRounds {
     if (event.type === 'failed') return this.#handleFailure(event.error);
     const round = this.#round;
     if (round === null) return;
-    round.openBatches -= 1;
+    round.unacknowledgedBatches -= 1;
     if (round.slices !== null) this.#sendSlices(round, round.slices);
-    if (round.openBatches === 0) this.#end(round);
+    if (round.unacknowledgedBatches === 0) this.#end(round);
   }
 
   #end(round: Round): void {
@@ -267,7 +272,7 @@ export class PageRounds {
       if (!scanned.ok) return this.#failRound(round, scanned.error);
       if (this.#round !== round) return;
       this.#round = null;
-      const remainingBytes = this.#dirty.size() * PAGE_BYTES;
+      const remainingBytes = this.#dirtyPages.size() * PAGE_BYTES;
       const trackedUs = Math.max(1, slices?.trackedUs ?? roundUs);
       this.#dirtyBytesPerSec = Math.round((remainingBytes / trackedUs) * 1e6);
       done(succeeded({ ...report, remainingBytes, scanUs: scanned.value }));
@@ -278,22 +283,23 @@ export class PageRounds {
    * Scans after a round, and completes with the shorter time of two scans. That one had fewer pages
    * to protect again, and the last scan protects none.
    */
-  #scanAfter(earlierUs: number | null, done: Completion<number>): void {
+  #scanAfter(earlierScanUs: number | null, done: Completion<number>): void {
     this.#scan('running', (scanned) => {
       if (!scanned.ok) return done(scanned);
       const { elapsedUs } = scanned.value;
-      if (earlierUs === null && elapsedUs > LONG_SCAN_US) return this.#scanAfter(elapsedUs, done);
-      done(succeeded(Math.min(elapsedUs, earlierUs ?? elapsedUs)));
+      if (earlierScanUs === null && elapsedUs > RESCAN_THRESHOLD_US)
+        return this.#scanAfter(elapsedUs, done);
+      done(succeeded(Math.min(elapsedUs, earlierScanUs ?? elapsedUs)));
     });
   }
 
-  #scan(vm: 'running' | 'paused', done: Completion<DirtyScan>): void {
-    this.#isScanned = true;
+  #scan(vmState: 'running' | 'paused', done: Completion<DirtyScan>): void {
+    this.#hasTrackingBegun = true;
     const scanned: Completion<DirtyScan> = (outcome) => {
       if (!outcome.ok) this.#failure = outcome.error;
       done(outcome);
     };
-    this.#memory.tracker.scan(this.#dirty, vm, this.#failIfClosed(scanned));
+    this.#memory.tracker.scan(this.#dirtyPages, vmState, this.#failIfClosed(scanned));
   }
 
   #failIfClosed<T>(done: Completion<T>): Completion<T> {

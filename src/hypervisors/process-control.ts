@@ -14,18 +14,18 @@ export interface ProcessIdentity {
   readonly startTicks: number;
 }
 
-const STOP_TIMEOUT_MS = 5_000;
+const SIGSTOP_TIMEOUT_MS = 5_000;
 /** Freeing a large VM's memory takes longer, but shows as processor time. */
-const EXIT_STALL_MS = 10_000;
+const EXIT_STALL_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
 /** After its first second, a wait is not worth a thousand looks a second. */
-const SLOW_POLL = { afterMs: 1_000, intervalMs: 20 };
+const SLOW_POLL_TIMING = { afterMs: 1_000, intervalMs: 20 };
 const THAW_RETRY_MS = 10;
-const CEPH_THREAD =
+const CEPH_THREAD_NAME_PATTERN =
   /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
 
 /** By pid and start time: the thaws that wait until the kernel answers. */
-const waitingThaws = new Map<string, NodeJS.Timeout>();
+const thawRetryTimers = new Map<string, NodeJS.Timeout>();
 
 /** The start time of a process. Null if it is gone or a zombie. Throws as `identifyProcess` does. */
 export function readStartTicks(pid: number): number | null {
@@ -66,8 +66,8 @@ function hasOtherThreads(pid: number): boolean {
 
 /** False only if the kernel says so. An agent that has run out of descriptors cannot tell. */
 export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
-  const processLookup = queryStartTicks(pid);
-  return processLookup === startTicks || processLookup === 'unknown';
+  const currentStartTicks = queryStartTicks(pid);
+  return currentStartTicks === startTicks || currentStartTicks === 'unknown';
 }
 
 /**
@@ -76,16 +76,17 @@ export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
  */
 export function allThreadsStopped(identity: ProcessIdentity): boolean {
   // The main thread of a VM that is not frozen settles the question, however many others it has.
-  const main = readStat(`/proc/${identity.pid}/stat`);
-  if (main !== null && main.state !== 'T' && !hasEnded(main)) return false;
+  const mainThreadStat = readStat(`/proc/${identity.pid}/stat`);
+  if (mainThreadStat !== null && mainThreadStat.state !== 'T' && !hasEnded(mainThreadStat))
+    return false;
   const threads = threadsOf(identity);
-  const isHarmless = ({ stat, isCeph }: Thread): boolean =>
+  const cannotRunVm = ({ stat, isCeph }: Thread): boolean =>
     isCeph || (stat !== null && (stat.state === 'T' || hasEnded(stat)));
-  return threads.length > 0 && threads.every(isHarmless);
+  return threads.length > 0 && threads.every(cannotRunVm);
 }
 
 /** The ids of the threads that Ceph's client libraries have started in a process. */
-export function cephThreads(identity: ProcessIdentity): readonly string[] {
+export function cephThreadIds(identity: ProcessIdentity): readonly string[] {
   return threadsOf(identity).flatMap(({ id, isCeph }) => (isCeph ? id : []));
 }
 
@@ -97,13 +98,16 @@ interface Thread {
 
 /** Empty if the process is gone. */
 function threadsOf(identity: ProcessIdentity): readonly Thread[] {
-  const main = readStat(`/proc/${identity.pid}/stat`);
-  if (main === null || !isAlive(identity)) return [];
+  const mainThreadStat = readStat(`/proc/${identity.pid}/stat`);
+  if (mainThreadStat === null || !isAlive(identity)) return [];
   try {
     return readdirSync(`/proc/${identity.pid}/task`).map((id) => {
       const stat = readStat(`/proc/${identity.pid}/task/${id}/stat`);
       // QEMU's unnamed threads inherit the name of the process, which its operator chooses.
-      const isCeph = stat !== null && stat.name !== main.name && CEPH_THREAD.test(stat.name);
+      const isCeph =
+        stat !== null &&
+        stat.name !== mainThreadStat.name &&
+        CEPH_THREAD_NAME_PATTERN.test(stat.name);
       return { id, stat, isCeph };
     });
   } catch {
@@ -117,7 +121,7 @@ function threadsOf(identity: ProcessIdentity): readonly Thread[] {
  */
 export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
   cancelThaw(identity);
-  const tracer = tracerOf(identity.pid);
+  const tracer = tracerPidOf(identity.pid);
   if (tracer !== null) {
     const what = `the VM's process ${identity.pid} cannot be paused for the switchover: process ${tracer} traces it`;
     const hint = 'End that debugger or strace, and migrate the VM again.';
@@ -126,16 +130,16 @@ export function freeze(identity: ProcessIdentity, done: Completion<void>): void 
   }
   signal(identity, 'SIGSTOP');
   pollUntil(
-    { holds: () => allThreadsStopped(identity), isPossible: () => isAlive(identity) },
+    { isSatisfied: () => allThreadsStopped(identity), canStillSucceed: () => isAlive(identity) },
     {
-      timeoutMs: STOP_TIMEOUT_MS,
+      timeoutMs: SIGSTOP_TIMEOUT_MS,
       timeoutMessage: `the VM cannot be paused: its process ${identity.pid} did not stop after SIGSTOP`,
     },
     done,
   );
 }
 
-function tracerOf(pid: number): string | null {
+function tracerPidOf(pid: number): string | null {
   try {
     return (
       /^TracerPid:\s+([1-9]\d*)$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? null
@@ -152,15 +156,15 @@ function tracerOf(pid: number): string | null {
 export function thaw(identity: ProcessIdentity): void {
   cancelThaw(identity);
   if (signal(identity, 'SIGCONT') !== 'unknown') return;
-  waitingThaws.set(keyOf(identity), setTimeout(thaw, THAW_RETRY_MS, identity).unref());
+  thawRetryTimers.set(processKeyOf(identity), setTimeout(thaw, THAW_RETRY_MS, identity).unref());
 }
 
 function cancelThaw(identity: ProcessIdentity): void {
-  clearTimeout(waitingThaws.get(keyOf(identity)));
-  waitingThaws.delete(keyOf(identity));
+  clearTimeout(thawRetryTimers.get(processKeyOf(identity)));
+  thawRetryTimers.delete(processKeyOf(identity));
 }
 
-function keyOf({ pid, startTicks }: ProcessIdentity): string {
+function processKeyOf({ pid, startTicks }: ProcessIdentity): string {
   return `${pid} ${startTicks}`;
 }
 
@@ -176,10 +180,10 @@ export function kill(
   const onOverdue = (): void => {
     isOverdue = true;
   };
-  const limit = { stallMs: EXIT_STALL_MS, onOverdue };
+  const limit = { stallMs: EXIT_STALL_TIMEOUT_MS, onOverdue };
   const endWatch = watchProgress({ pid: () => identity.pid, onProgress, limit });
   pollUntil(
-    { holds: () => !isAlive(identity), isPossible: () => !isOverdue },
+    { isSatisfied: () => !isAlive(identity), canStillSucceed: () => !isOverdue },
     { timeoutMs: Infinity, timeoutMessage: `process ${identity.pid} did not exit after SIGKILL` },
     (outcome) => {
       endWatch();
@@ -189,9 +193,9 @@ export function kill(
 }
 
 function signal(identity: ProcessIdentity, name: NodeJS.Signals): 'sent' | 'refused' | 'unknown' {
-  const processLookup = queryStartTicks(identity.pid);
-  if (processLookup !== identity.startTicks)
-    return processLookup === 'unknown' ? processLookup : 'refused';
+  const currentStartTicks = queryStartTicks(identity.pid);
+  if (currentStartTicks !== identity.startTicks)
+    return currentStartTicks === 'unknown' ? currentStartTicks : 'refused';
   try {
     process.kill(identity.pid, name);
     return 'sent';
@@ -205,15 +209,18 @@ function signal(identity: ProcessIdentity, name: NodeJS.Signals): 'sent' | 'refu
  * stopped.
  */
 export function pollUntil(
-  { holds, isPossible }: { readonly holds: () => boolean; readonly isPossible: () => boolean },
+  {
+    isSatisfied,
+    canStillSucceed,
+  }: { readonly isSatisfied: () => boolean; readonly canStillSucceed: () => boolean },
   { timeoutMs, timeoutMessage }: { readonly timeoutMs: number; readonly timeoutMessage: string },
   done: Completion<void>,
 ): void {
   const beganMs = performance.now();
   const poll = (): void => {
-    if (holds()) return done(succeeded(undefined));
+    if (isSatisfied()) return done(succeeded(undefined));
     const waitedMs = performance.now() - beganMs;
-    if (!isPossible() || waitedMs > timeoutMs) {
+    if (!canStillSucceed() || waitedMs > timeoutMs) {
       return done(
         failed(
           new DwcpError('ERR_DWCP_GUEST_FAILED', timeoutMessage, {
@@ -222,7 +229,10 @@ export function pollUntil(
         ),
       );
     }
-    setTimeout(poll, waitedMs < SLOW_POLL.afterMs ? POLL_INTERVAL_MS : SLOW_POLL.intervalMs);
+    setTimeout(
+      poll,
+      waitedMs < SLOW_POLL_TIMING.afterMs ? POLL_INTERVAL_MS : SLOW_POLL_TIMING.intervalMs,
+    );
   };
   setImmediate(poll);
 }

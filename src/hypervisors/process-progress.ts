@@ -1,6 +1,6 @@
 /** Tells a process that is slow from one that hangs, by its processor time and its memory. */
 import { readFileSync } from 'node:fs';
-import { type OnProgress, PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
+import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
 
 interface ResourceUsage {
   readonly cpuTicks: number;
@@ -9,7 +9,7 @@ interface ResourceUsage {
 
 export type OverdueReason = 'stalled' | 'tooLong';
 
-export interface ProgressWatch {
+export interface ProgressWatchOptions {
   /** Null while the process does not exist. */
   readonly pid: () => number | null;
   readonly onProgress?: OnProgress | undefined;
@@ -17,7 +17,7 @@ export interface ProgressWatch {
   readonly limit?: { readonly stallMs: number; readonly onOverdue: (why: OverdueReason) => void };
 }
 
-const POLL_INTERVAL_MS = 5_000;
+const USAGE_POLL_INTERVAL_MS = 5_000;
 /** 0.2 s and 1 MiB. A process that only wakes for its timers stays below both. */
 const PROGRESS_THRESHOLD: ResourceUsage = { cpuTicks: 20, residentPages: 256 };
 const NO_USAGE: ResourceUsage = { cpuTicks: 0, residentPages: 0 };
@@ -27,26 +27,26 @@ const NO_USAGE: ResourceUsage = { cpuTicks: 0, residentPages: 0 };
  * a stall of this agent is not held against the process.
  */
 export function watchProgress(
-  watch: ProgressWatch,
+  watch: ProgressWatchOptions,
   usageOf: typeof readResourceUsage = readResourceUsage,
 ): () => void {
   const { onProgress, limit } = watch;
-  let last = usageOf(watch.pid()) ?? NO_USAGE;
+  let usageAtLastProgress = usageOf(watch.pid()) ?? NO_USAGE;
   let [totalMs, idleMs] = [0, 0];
   const timer = setInterval(() => {
-    totalMs += POLL_INTERVAL_MS;
-    idleMs += POLL_INTERVAL_MS;
+    totalMs += USAGE_POLL_INTERVAL_MS;
+    idleMs += USAGE_POLL_INTERVAL_MS;
     const pid = watch.pid();
     const usage = usageOf(pid);
-    if (pid !== null && usage !== null && hasProgressed(last, usage)) {
-      [last, idleMs] = [usage, 0];
+    if (pid !== null && usage !== null && hasProgressed(usageAtLastProgress, usage)) {
+      [usageAtLastProgress, idleMs] = [usage, 0];
       onProgress?.({ pid });
     }
     const isStalled = limit !== undefined && idleMs >= limit.stallMs;
-    if (!isStalled && totalMs < PROGRESS_MS_MAX) return;
+    if (!isStalled && totalMs < SLOW_PROCESS_WAIT_MS_MAX) return;
     clearInterval(timer);
     limit?.onOverdue(isStalled ? 'stalled' : 'tooLong');
-  }, POLL_INTERVAL_MS);
+  }, USAGE_POLL_INTERVAL_MS);
   return () => clearInterval(timer);
 }
 

@@ -1,44 +1,44 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
-import type { Target } from '../ports/vmm/disk-images.ts';
+import type { TargetImage } from '../ports/vmm/disk-images.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
-import { DIRECT_UNDER_KVM } from '../ports/vmm/host.ts';
+import { DEFAULT_DIRECT_UNDER_KVM } from '../ports/vmm/host.ts';
 import { systemClock } from '../system/clock.ts';
 import { DwcpError } from '../util/errors.ts';
 import { argument, path } from '../util/input/name.ts';
 import { listOf, validateInput } from '../util/input/validator.ts';
-import { complete } from '../util/promised.ts';
+import { completeFromPromise } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
 import type { MemoryHost } from './free-memory.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
 import { identifyProcess } from './process-control.ts';
-import { withConfigFiles } from './qemu/config-files.ts';
+import { inlineConfigFiles } from './qemu/config-files.ts';
 import { admitAccount } from './qemu/confinement/admission.ts';
 import { resolveConfinement, withoutConfinement } from './qemu/confinement/confinement.ts';
-import { withConsoles } from './qemu/consoles/placement.ts';
+import { withConsolePortsReserved } from './qemu/consoles/placement.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
-import { checkOwners } from './qemu/disks/confined-images.ts';
+import { checkImageOwners } from './qemu/disks/confined-images.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
 import { QemuHypervisor } from './qemu/driver/hypervisor.ts';
 import { withAppendingOutputs } from './qemu/host-files/created-files.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
-import { definedTaps } from './qemu/network/defined-taps.ts';
+import { parseDefinedTaps } from './qemu/network/defined-taps.ts';
 import { PendingCommands } from './qemu/network/pending-commands.ts';
 import { type ArgsAndDescriptors, VmNetworks } from './qemu/network/vm-networks.ts';
 import { QemuRecords } from './qemu/run-directory.ts';
 import { checkArrivingFiles, checkDefinedFiles } from './qemu/startup/allowed-files.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
-import { launchWithNeeds, type StartWithNeeds } from './qemu/startup/host-needs.ts';
+import { provisionAndLaunch, type StartWithHostNeeds } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
-import { killAll, type ManageOptions, manageQemu } from './qemu/startup/managed.ts';
+import { killRunProcesses, type ManageOptions, manageQemu } from './qemu/startup/managed.ts';
 import { filesNeededOnArrival } from './qemu/startup/needed-files.ts';
 import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { readCommandLine } from './vmm/command-line.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
 import { realDiskHost } from './vmm/disks/images/host.ts';
-import { commandLine, socketOwner, workingDirectoryOf } from './vmm/find-process.ts';
+import { commandLine, socketListenerPid, workingDirectoryOf } from './vmm/find-process.ts';
 import { requireNeeds } from './vmm/host/needs.ts';
 import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
 import { withExplicitHugePages } from './vmm/ram-arguments.ts';
@@ -81,44 +81,46 @@ export type QemuGuestOptions = {
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
   const open = async (host: GuestHost): Promise<Guest> => {
-    const { dataDir, directUnderKvm = DIRECT_UNDER_KVM, onProgress } = host;
+    const { dataDir, directUnderKvm = DEFAULT_DIRECT_UNDER_KVM, onProgress } = host;
     const runDirectory = makeRunDirectory(dataDir);
-    const declared = { name, sharedDisks, runDirectory, directUnderKvm };
+    const commonOptions = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
       if ('qmpPath' in options) {
-        const found = inspectRunningQemu(dataDir, options.qmpPath);
-        await awaitStarted(found.process);
-        refuseStaleProcess(dataDir, name, found.process.pid);
+        const runningQemu = inspectRunningQemu(dataDir, options.qmpPath);
+        await awaitStarted(runningQemu.process);
+        refuseStaleProcess(dataDir, name, runningQemu.process.pid);
         const { guest } = await manageQemu({
-          ...declared,
-          ...found,
+          ...commonOptions,
+          ...runningQemu,
           qemu: host.qemu ?? DEFAULT_QEMU,
         });
-        forgetRecords(dataDir, options.qmpPath, runDirectory);
+        removeStaleRunDirectories(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
       const { qemu = DEFAULT_QEMU, network, isForeign = false, mayCreateTpm = false } = options;
-      const inlined = withConfigFiles(options.args, '');
-      const { args, attachments = [] } = network ? definedTaps(inlined) : { args: inlined };
+      const inlinedArgs = inlineConfigFiles(options.args, '');
+      const { args, attachments = [] } = network
+        ? parseDefinedTaps(inlinedArgs)
+        : { args: inlinedArgs };
       if (isForeign) checkDefinedFiles({ dataDir, qemu }, name, args);
       refuseStaleArguments(dataDir, name, args);
       const ram = new OwnRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: ArgsAndDescriptors): Promise<RunningQemu> =>
-        withConsoles({ vm: name, args }, async (placed) => {
-          const start = { vm: name, qemu, args: placed, runDirectory, descriptors, onProgress };
+        withConsolePortsReserved({ vm: name, args }, async (placedArgs) => {
+          const start = { vm: name, qemu, args: placedArgs, runDirectory, descriptors, onProgress };
           const account = async () =>
             admitAccount(name, await resolveConfinement(name, args), isForeign ? qemu.allow : {});
-          const withTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
-          return launchManagedQemu({ ...start, args: withTpm }, sharedDisks, isForeign);
+          const argsWithTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
+          return launchManagedQemu({ ...start, args: argsWithTpm }, sharedDisks, isForeign);
         });
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
-      const { guest } = await manageQemu({ ...declared, args, monitors, qemu, ...started });
+      const { guest } = await manageQemu({ ...commonOptions, args, monitors, qemu, ...started });
       refuseStaleProcess(dataDir, name, started.process.pid);
       return guest;
     } catch (error) {
-      await killAll(runDirectory);
+      await killRunProcesses(runDirectory);
       removeRunDirectory(runDirectory);
       throw error;
     }
@@ -126,19 +128,19 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const handle = { kind: 'qemu', name, check: () => checkOptions(options), open } as const;
   if (!('qmpPath' in options)) return handle;
   const declareAgain: NonNullable<GuestHandle['declareAgain']> = ({ dataDir, pid }) => {
-    if (socketOwner(options.qmpPath) !== pid) return false;
-    const found = QemuRecords.in(dataDir)
+    if (socketListenerPid(options.qmpPath) !== pid) return false;
+    const runningQemu = QemuRecords.in(dataDir)
       .readable()
-      .find(({ record }) => socketOwner(record.qmpPath) === pid);
-    found?.run.writeGuest({ ...found.record, sharedDisks });
-    return found !== undefined;
+      .find(({ record }) => socketListenerPid(record.qmpPath) === pid);
+    runningQemu?.run.writeGuest({ ...runningQemu.record, sharedDisks });
+    return runningQemu !== undefined;
   };
   return { ...handle, declareAgain, adoptsProcess: true };
 }
 
 async function launchManagedQemu(
   start: Pick<
-    StartWithNeeds,
+    StartWithHostNeeds,
     'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors' | 'onProgress'
   >,
   images: readonly string[],
@@ -147,23 +149,24 @@ async function launchManagedQemu(
   const { vm, qemu, args, runDirectory, descriptors, onProgress } = start;
   if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors, onProgress);
   const confinement = await resolveConfinement(vm, args);
-  if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
-  return launchWithNeeds({
+  if (confinement.account !== null) await checkImageOwners(vm, confinement.account, args);
+  return provisionAndLaunch({
     ...start,
     args: withAppendingOutputs(withoutConfinement(args), ''),
     confinement,
     workingDirectory: '',
-    images,
+    writtenImages: images,
     mayPostcopy: false,
     permissions: {},
-    laterFiles: [],
+    filesCreatedAfterArrival: [],
   });
 }
 
 /** Removes the run directories of dead VMs that used the same QMP socket. */
-function forgetRecords(dataDir: string, qmpPath: string, except: string): void {
+function removeStaleRunDirectories(dataDir: string, qmpPath: string, keptDirectory: string): void {
   for (const { run, record } of QemuRecords.in(dataDir).readable()) {
-    if (run.directory !== except && record.qmpPath === qmpPath) removeRunDirectory(run.directory);
+    if (run.directory !== keptDirectory && record.qmpPath === qmpPath)
+      removeRunDirectory(run.directory);
   }
 }
 
@@ -177,24 +180,27 @@ function checkOptions(options: QemuGuestOptions): void {
 export function qemuHypervisor(
   options: GuestHost & MemoryHost & { readonly logger?: { warn(message: string): void } },
 ): Hypervisor {
-  const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
+  const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DEFAULT_DIRECT_UNDER_KVM } = options;
   const { network, memoryOvercommit } = options;
   const host = { dataDir, qemu, directUnderKvm, network, memoryOvercommit };
   void PendingCommands.of(dataDir).recover((message) => options.logger?.warn(message));
-  const reserved = new Set<Target>();
+  const reserved = new Set<TargetImage>();
   return new QemuHypervisor({
     launcher: new RealLauncher(host),
     clock: systemClock(),
     disks: realDiskHost(host),
     reserved,
     compareFiles: (description, done) =>
-      complete(async () => {
+      completeFromPromise(async () => {
         checkArrivingFiles(host, description);
         await requireNeeds(filesNeededOnArrival(description), 'migration');
         return requireSameFiles(description, HASH_TIMEOUT_MS.migration);
       }, done),
     checkIncoming: (description, done, mayPostcopy = false) =>
-      complete(() => checkDestination(host, description, mayPostcopy, [...reserved]), done),
+      completeFromPromise(
+        () => checkDestination(host, description, mayPostcopy, [...reserved]),
+        done,
+      ),
   });
 }
 
@@ -202,7 +208,7 @@ function inspectRunningQemu(
   dataDir: string,
   qmpPath: string,
 ): Pick<ManageOptions, 'qmpPath' | 'process' | 'args' | 'monitors'> {
-  const pid = socketOwner(qmpPath);
+  const pid = socketListenerPid(qmpPath);
   if (pid !== null) refuseLibvirtQemu(commandLine(pid));
   const process = pid === null ? null : identifyProcess(pid);
   if (pid === null || process === null) {
@@ -217,8 +223,8 @@ function inspectRunningQemu(
   }
   const commandLineArgs = commandLine(pid).slice(1);
   // A VM whose configuration file is gone can still be managed. Only its migration is refused.
-  const inlined = attempt(() => withConfigFiles(commandLineArgs, workingDirectoryOf(pid)));
-  const argv = inlined.ok ? inlined.value : commandLineArgs;
+  const inlinedArgs = attempt(() => inlineConfigFiles(commandLineArgs, workingDirectoryOf(pid)));
+  const argv = inlinedArgs.ok ? inlinedArgs.value : commandLineArgs;
   const monitors = readMonitors(readCommandLine(argv), workingDirectoryOf(pid), qmpPath);
   const args = portableArguments(withExplicitHugePages(argv, pid), null);
   return { qmpPath, process, args, monitors };

@@ -22,14 +22,14 @@ export function readRecordFile<T>(
     return { type: 'present', value: parse(files.read(path)) };
   } catch (cause) {
     if (cause instanceof AssertionError) throw cause;
-    return isMissing(cause)
+    return isMissingFileError(cause)
       ? { type: 'absent' }
       : { type: 'unreadable', error: unreadableRecordError(path, cause) };
   }
 }
 
 /** For a caller that treats an unreadable record like an absent one. */
-export function ifPresent<T>(read: RecordRead<T>): T | null {
+export function valueIfPresent<T>(read: RecordRead<T>): T | null {
   return read.type === 'present' ? read.value : null;
 }
 
@@ -38,12 +38,12 @@ export function listRecordFiles(files: RecordFiles, directory: string): readonly
   try {
     return files.list(directory);
   } catch (cause) {
-    if (isMissing(cause)) return [];
+    if (isMissingFileError(cause)) return [];
     throw unreadableRecordError(directory, cause);
   }
 }
 
-function isMissing(cause: unknown): boolean {
+function isMissingFileError(cause: unknown): boolean {
   const { code } = cause as NodeJS.ErrnoException;
   return code === 'ENOENT' || code === 'ENOTDIR';
 }

@@ -11,7 +11,7 @@ const SOCKET_PATH_BYTES_MAX = 107;
  * The directory for the symlinks. Only this user can write there, and like the VMs it lasts until
  * the host reboots.
  */
-const LINKS =
+const SYMLINK_DIRECTORY =
   process.getuid?.() === 0 ? '/run/dwcp-data' : `/run/user/${process.getuid?.()}/dwcp-data`;
 
 /**
@@ -21,9 +21,12 @@ const LINKS =
 export function shortPath(dataDir: string, longestSocket: string): string {
   if (Buffer.byteLength(join(dataDir, longestSocket)) <= SOCKET_PATH_BYTES_MAX) return dataDir;
   const target = resolve(dataDir);
-  const link = join(LINKS, createHash('sha256').update(target).digest('hex').slice(0, 16));
+  const link = join(
+    SYMLINK_DIRECTORY,
+    createHash('sha256').update(target).digest('hex').slice(0, 16),
+  );
   try {
-    mkdirSync(LINKS, { recursive: true, mode: 0o700 });
+    mkdirSync(SYMLINK_DIRECTORY, { recursive: true, mode: 0o700 });
     if (lstatSync(link, { throwIfNoEntry: false }) === undefined) symlinkSync(target, link);
     return link;
   } catch {
@@ -35,7 +38,7 @@ export function shortPath(dataDir: string, longestSocket: string): string {
 
 /** The inverse of {@link shortPath}: resolves the short symlink in a path. */
 export function longPath(path: string): string {
-  if (!path.startsWith(`${LINKS}/`)) return path;
-  const [link = '', ...below] = relative(LINKS, path).split('/');
-  return join(readlinkSync(join(LINKS, link)), ...below);
+  if (!path.startsWith(`${SYMLINK_DIRECTORY}/`)) return path;
+  const [link = '', ...remainingSegments] = relative(SYMLINK_DIRECTORY, path).split('/');
+  return join(readlinkSync(join(SYMLINK_DIRECTORY, link)), ...remainingSegments);
 }

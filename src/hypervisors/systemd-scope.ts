@@ -6,11 +6,11 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 
 /** The unit that shuts the VMs down when the host does. */
-export const VMS_UNIT = 'dwcp-vms.service';
+export const VM_SHUTDOWN_UNIT = 'dwcp-vms.service';
 
 const SLICE = 'machine.slice';
 const CALL_TIMEOUT_MS = 5_000;
-const MANAGER = [
+const SYSTEMD_MANAGER_ARGS = [
   'org.freedesktop.systemd1',
   '/org/freedesktop/systemd1',
   'org.freedesktop.systemd1.Manager',
@@ -38,12 +38,12 @@ export function requestScope(
   ];
   const args = [
     process.getuid?.() === 0 ? '--system' : '--user',
-    ...['call', ...MANAGER, 'StartTransientUnit', 'ssa(sv)a(sa(sv))', unit, 'fail'],
+    ...['call', ...SYSTEMD_MANAGER_ARGS, 'StartTransientUnit', 'ssa(sv)a(sa(sv))', unit, 'fail'],
     ...[String(properties.length), ...properties.flat(), '0'],
   ];
-  execFile('busctl', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, errors) => {
+  execFile('busctl', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, stderr) => {
     if (error === null) return done(null);
-    const why = error.killed ? 'no answer' : errors.trim() || `busctl: ${error.code}`;
+    const why = error.killed ? 'no answer' : stderr.trim() || `busctl: ${error.code}`;
     done(`systemd did not create a scope: ${why}`);
   });
 }
@@ -56,14 +56,14 @@ export function orderUnitToStopAfterVms(
   unit: string,
   done: (refusal: string | null) => void,
 ): void {
-  const properties = [`After=${unit}`, `StopPropagatedFrom=${unit}`, `Before=${VMS_UNIT}`];
+  const properties = [`After=${unit}`, `StopPropagatedFrom=${unit}`, `Before=${VM_SHUTDOWN_UNIT}`];
   const args = [
     `--unit=dwcp-adopted-${unit.replace('@', '-')}.service`,
     `--description=Shutdown order of the VMs that dwcp adopted in ${unit}`,
     ...properties.map((property) => `--property=${property}`),
     ...['--no-block', '--collect', '--remain-after-exit', 'true'],
   ];
-  execFile('systemd-run', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, errors) => {
-    done(error === null || errors.includes('already') ? null : errors.trim() || error.message);
+  execFile('systemd-run', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, stderr) => {
+    done(error === null || stderr.includes('already') ? null : stderr.trim() || error.message);
   });
 }

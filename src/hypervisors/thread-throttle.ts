@@ -3,9 +3,9 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { THROTTLE_LEASE_MS, type Throttle } from '../ports/vmm/process.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
-import { complete } from '../util/promised.ts';
+import { completeFromPromise } from '../util/promised.ts';
 
-const PROGRAM = fileURLToPath(
+const THROTTLE_PROGRAM_PATH = fileURLToPath(
   new URL('../../../native/build/Release/dwcp-throttle', import.meta.url),
 );
 
@@ -26,7 +26,7 @@ export class ThreadThrottle {
 
   /** Starts the program if it does not run, also after somebody has killed it. */
   set({ threads, percent }: Throttle, done: Completion<void>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       this.#throttleProcess ??= this.#start(threads);
       this.#throttleProcess.child.stdin.write(Uint8Array.of(percent));
       await this.#throttleProcess.started;
@@ -41,16 +41,16 @@ export class ThreadThrottle {
   #start(threads: readonly number[]): ThrottleProcess {
     const args = [this.#leaseMs, this.#pid, ...threads].map(String);
     // In the agent's session, Ctrl-Z could stop the program while it holds the threads.
-    const child = spawn(PROGRAM, args, { detached: true, env: {} });
+    const child = spawn(THROTTLE_PROGRAM_PATH, args, { detached: true, env: {} });
     const started = new Promise<void>((resolve, reject) => {
       let output = '';
-      const ended = (why: string): void => {
+      const onEnded = (why: string): void => {
         if (this.#throttleProcess?.child === child) this.#throttleProcess = null;
         const hint = 'End any debugger or strace on QEMU, and run: dwcp doctor';
         reject(new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot throttle the VM: ${why}`, { hint }));
       };
-      child.once('error', ({ message }) => ended(message));
-      child.once('close', () => ended(output.trim() || 'dwcp-throttle ended'));
+      child.once('error', ({ message }) => onEnded(message));
+      child.once('close', () => onEnded(output.trim() || 'dwcp-throttle ended'));
       // A write fails only if the program has ended, which `close` reports.
       child.stdin.on('error', () => {});
       child.stdout.once('data', () => resolve());

@@ -4,11 +4,11 @@
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { HOST_FILES, type HostFiles, orNull } from '../system/host-files.ts';
-import { mountedTypes } from '../system/mount-table.ts';
+import { HOST_FILES, type HostFiles, nullOnError } from '../system/host-files.ts';
+import { fileSystemTypesByMount } from '../system/mount-table.ts';
 
 const MOUNTS_MAX = 1_024;
-const VOLATILE = ['/dev', '/proc', '/sys', '/run', '/var/lib/libvirt/qemu/ram'];
+const VOLATILE_DIRECTORIES = ['/dev', '/proc', '/sys', '/run', '/var/lib/libvirt/qemu/ram'];
 
 /** Each mount point is the name of an empty file, so that `rm` forgets it. */
 export class UsedMounts {
@@ -21,24 +21,33 @@ export class UsedMounts {
   }
 
   list(): readonly string[] {
-    const names = HOST_FILES.names(this.#directory);
-    return names.flatMap((name) => orNull(() => decodeURIComponent(name)) ?? []);
+    const names = HOST_FILES.listDirectory(this.#directory);
+    return names.flatMap((name) => nullOnError(() => decodeURIComponent(name)) ?? []);
   }
 
-  fileOf(point: string): string {
-    return join(this.#directory, encodeURIComponent(point));
+  fileOf(mountPoint: string): string {
+    return join(this.#directory, encodeURIComponent(mountPoint));
   }
 
   /** `openFiles` are real paths. The mounts above and inside the data directory are dwcp's own. */
   async remember(openFiles: readonly string[], host: HostFiles = HOST_FILES): Promise<void> {
-    const known = this.list();
-    const fresh = [...mountedTypes(host).keys()]
-      .filter((point) => !known.includes(point) && !isWithin(this.#dataDir, point))
-      .filter((point) => ![...VOLATILE, this.#dataDir].some((top) => isWithin(point, top)))
-      .filter((point) => openFiles.some((file) => isWithin(file, point)));
-    for (const point of fresh.slice(0, Math.max(0, MOUNTS_MAX - known.length))) {
+    const recordedMountPoints = this.list();
+    const newMountPoints = [...fileSystemTypesByMount(host).keys()]
+      .filter(
+        (mountPoint) =>
+          !recordedMountPoints.includes(mountPoint) && !isWithin(this.#dataDir, mountPoint),
+      )
+      .filter(
+        (mountPoint) =>
+          ![...VOLATILE_DIRECTORIES, this.#dataDir].some((top) => isWithin(mountPoint, top)),
+      )
+      .filter((mountPoint) => openFiles.some((file) => isWithin(file, mountPoint)));
+    for (const mountPoint of newMountPoints.slice(
+      0,
+      Math.max(0, MOUNTS_MAX - recordedMountPoints.length),
+    )) {
       await mkdir(this.#directory, { recursive: true });
-      await writeFile(this.fileOf(point), '', { flush: true });
+      await writeFile(this.fileOf(mountPoint), '', { flush: true });
     }
   }
 }

@@ -7,7 +7,7 @@ import { DwcpError } from '../util/errors.ts';
 import { loadAuthority } from './files.ts';
 
 const LOCK_TIMEOUT_MS = 10_000;
-const TRY_EVERY_MS = 20;
+const LOCK_RETRY_MS = 20;
 
 /** The lock is an abstract Unix socket, which the kernel drops with its process. */
 export async function withAuthorityLock<T>(directory: string, work: () => Promise<T>): Promise<T> {
@@ -23,7 +23,7 @@ export async function withAuthorityLock<T>(directory: string, work: () => Promis
     } finally {
       if (isLocked) lock.close();
     }
-    await delay(TRY_EVERY_MS);
+    await delay(LOCK_RETRY_MS);
   }
   throw new DwcpError('ERR_DWCP_TIMEOUT', `the CA in ${directory} is in use by another process`, {
     hint: 'Try again when the other dwcp command has ended.',

@@ -8,12 +8,12 @@ import { loadX509 } from './x509.ts';
 
 const x509 = loadX509();
 
-export const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
+export const SIGNING_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;
-const AUTHORITY_DAYS = 3650;
-export const NODE_DAYS = 825;
+const AUTHORITY_VALIDITY_DAYS = 3650;
+export const NODE_VALIDITY_DAYS = 825;
 /** The CA signs certificates and CRLs. */
-const AUTHORITY_USES = x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign;
+const AUTHORITY_KEY_USAGES = x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign;
 
 export interface Authority {
   readonly certificatePem: string;
@@ -31,13 +31,13 @@ export interface NodeIdentity {
 export async function createAuthority(): Promise<Authority> {
   const keys = await generateKeys();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
-    ...lifetime(AUTHORITY_DAYS),
+    ...validityPeriod(AUTHORITY_VALIDITY_DAYS),
     name: 'CN=dwcp authority',
     keys,
-    signingAlgorithm: ALGORITHM,
+    signingAlgorithm: SIGNING_ALGORITHM,
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
-      new x509.KeyUsagesExtension(AUTHORITY_USES, true),
+      new x509.KeyUsagesExtension(AUTHORITY_KEY_USAGES, true),
       await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
@@ -53,30 +53,30 @@ export async function issueNode(authority: Authority, nodeId: string): Promise<N
   const publicKey = await webcrypto.subtle.exportKey('spki', keys.publicKey);
   return {
     nodeId,
-    certificatePem: await certify(authority, nodeId, new Uint8Array(publicKey)),
+    certificatePem: await signNodeCertificate(authority, nodeId, new Uint8Array(publicKey)),
     privateKeyPem: await keyToPem(keys),
     authorityPem: authority.certificatePem,
   };
 }
 
 /** Returns the PEM certificate for a P-256 public key in SPKI form, whose private key stays with its owner. */
-export async function certify(
+export async function signNodeCertificate(
   authority: Authority,
   nodeId: string,
   spki: Uint8Array,
 ): Promise<string> {
   checkNodeId(nodeId);
   const issuer = new x509.X509Certificate(authority.certificatePem);
-  const signingKey = await importKey(authority.privateKeyPem);
+  const signingKey = await importSigningKey(authority.privateKeyPem);
   const certificate = await x509.X509CertificateGenerator.create({
     // Valid since the CA is, so that a renewal under a clock that ran ahead locks no host out.
     notBefore: issuer.notBefore,
-    notAfter: lifetime(NODE_DAYS).notAfter,
+    notAfter: validityPeriod(NODE_VALIDITY_DAYS).notAfter,
     subject: [{ CN: [nodeId] }],
     issuer: issuer.subject,
-    publicKey: await webcrypto.subtle.importKey('spki', spki, ALGORITHM, true, ['verify']),
+    publicKey: await webcrypto.subtle.importKey('spki', spki, SIGNING_ALGORITHM, true, ['verify']),
     signingKey,
-    signingAlgorithm: ALGORITHM,
+    signingAlgorithm: SIGNING_ALGORITHM,
     extensions: [
       new x509.BasicConstraintsExtension(false, undefined, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
@@ -92,11 +92,11 @@ export async function certify(
 }
 
 function generateKeys(): Promise<webcrypto.CryptoKeyPair> {
-  return webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
+  return webcrypto.subtle.generateKey(SIGNING_ALGORITHM, true, ['sign', 'verify']);
 }
 
 /** Validity starts yesterday, so that a host whose clock runs behind accepts the certificate. */
-export function lifetime(days: number): { notBefore: Date; notAfter: Date } {
+export function validityPeriod(days: number): { notBefore: Date; notAfter: Date } {
   const nowMs = Date.now();
   return { notBefore: new Date(nowMs - DAY_MS), notAfter: new Date(nowMs + days * DAY_MS) };
 }
@@ -106,10 +106,10 @@ async function keyToPem(keys: webcrypto.CryptoKeyPair): Promise<string> {
   return `${x509.PemConverter.encode(bytes, 'PRIVATE KEY')}\n`;
 }
 
-export async function importKey(pem: string): Promise<webcrypto.CryptoKey> {
+export async function importSigningKey(pem: string): Promise<webcrypto.CryptoKey> {
   try {
     const bytes = x509.PemConverter.decodeFirst(pem);
-    return await webcrypto.subtle.importKey('pkcs8', bytes, ALGORITHM, false, ['sign']);
+    return await webcrypto.subtle.importKey('pkcs8', bytes, SIGNING_ALGORITHM, false, ['sign']);
   } catch (cause) {
     throw new DwcpError(
       'ERR_DWCP_IDENTITY',

@@ -10,28 +10,32 @@ import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { type IdentityFiles, loadNode } from './files.ts';
 import type { RevocationList } from './revocation-list.ts';
-import { NONE_REVOKED, type Revoked, readRevoked } from './revoked.ts';
+import { NONE_REVOKED, type RevokedIdentities, readRevoked } from './revoked.ts';
 
 export class Credentials {
   readonly #files: IdentityFiles | null;
   #identity: NodeIdentity;
-  #revoked: Revoked;
-  #stamp: string;
+  #revoked: RevokedIdentities;
+  #revocationFilesVersion: string;
   /** Parsing is slow, and the host's report asks every few seconds. */
   #certificateExpiries: readonly Expiry[] | null = null;
   readonly #listeners: (() => void)[] = [];
 
-  private constructor(files: IdentityFiles | null, stamp: string, now: LoadedCredentials) {
-    this.#stamp = stamp;
+  private constructor(
+    files: IdentityFiles | null,
+    filesVersion: string,
+    loaded: LoadedCredentials,
+  ) {
+    this.#revocationFilesVersion = filesVersion;
     this.#files = files;
-    this.#identity = now.identity;
-    this.#revoked = now.revoked;
+    this.#identity = loaded.identity;
+    this.#revoked = loaded.revoked;
   }
 
   static load(files: IdentityFiles): Credentials {
     // Stat the files before reading them, so that a write during the read is later seen as a
     // change.
-    return new Credentials(files, revocationFilesVersion(files), read(files, null));
+    return new Credentials(files, revocationFilesVersion(files), readCredentials(files, null));
   }
 
   /** Fixed credentials without files. `reload` does nothing. */
@@ -57,10 +61,10 @@ export class Credentials {
   }
 
   get expiries(): readonly Expiry[] {
-    const endOf = (pem: string): number => Date.parse(new X509Certificate(pem).validTo);
+    const expiryMsOf = (pem: string): number => Date.parse(new X509Certificate(pem).validTo);
     this.#certificateExpiries ??= [
-      { credential: 'certificate', untilMs: endOf(this.#identity.certificatePem) },
-      { credential: 'ca', untilMs: endOf(this.#identity.authorityPem) },
+      { credential: 'certificate', untilMs: expiryMsOf(this.#identity.certificatePem) },
+      { credential: 'ca', untilMs: expiryMsOf(this.#identity.authorityPem) },
     ];
     const untilMs = this.revocationList?.nextUpdateMs;
     const list = untilMs === undefined ? [] : [{ credential: 'crl', untilMs } as const];
@@ -77,9 +81,9 @@ export class Credentials {
    * `reload`.
    */
   takeRevocationChange(): boolean {
-    const before = this.#stamp;
-    this.#stamp = revocationFilesVersion(this.#files);
-    return this.#stamp !== before;
+    const before = this.#revocationFilesVersion;
+    this.#revocationFilesVersion = revocationFilesVersion(this.#files);
+    return this.#revocationFilesVersion !== before;
   }
 
   /**
@@ -88,10 +92,13 @@ export class Credentials {
    */
   reload(): void {
     if (this.#files === null) return;
-    const now = read(this.#files, { identity: this.#identity, revoked: this.#revoked });
+    const loaded = readCredentials(this.#files, {
+      identity: this.#identity,
+      revoked: this.#revoked,
+    });
     const before = this.#identity.nodeId;
-    if (now.identity.nodeId !== before) {
-      const mismatchText = `${this.#files.certFile} is now the certificate of "${now.identity.nodeId}"`;
+    if (loaded.identity.nodeId !== before) {
+      const mismatchText = `${this.#files.certFile} is now the certificate of "${loaded.identity.nodeId}"`;
       throw new DwcpError(
         'ERR_DWCP_IDENTITY',
         `cannot reload the TLS certificate: ${mismatchText}, not of "${before}"`,
@@ -100,7 +107,7 @@ export class Credentials {
         },
       );
     }
-    this.#setCredentials(now);
+    this.#setCredentials(loaded);
   }
 
   /**
@@ -128,22 +135,29 @@ export class Credentials {
 
 interface LoadedCredentials {
   readonly identity: NodeIdentity;
-  readonly revoked: Revoked;
+  readonly revoked: RevokedIdentities;
 }
 
-function read(files: IdentityFiles, inUse: LoadedCredentials | null): LoadedCredentials {
+function readCredentials(
+  files: IdentityFiles,
+  currentCredentials: LoadedCredentials | null,
+): LoadedCredentials {
   const identity = loadNode(files);
   const { authorityPem } = identity;
   // A new CA restarts the numbering of its CRLs, so they must not be compared with the old CA's.
-  const isSame = inUse !== null && inUse.identity.authorityPem === authorityPem;
-  return { identity, revoked: readRevoked(files, authorityPem, isSame ? inUse.revoked : null) };
+  const isSameAuthority =
+    currentCredentials !== null && currentCredentials.identity.authorityPem === authorityPem;
+  return {
+    identity,
+    revoked: readRevoked(files, authorityPem, isSameAuthority ? currentCredentials.revoked : null),
+  };
 }
 
 function revocationFilesVersion(files: IdentityFiles | null): string {
-  return [files?.crlFile, files?.revokedFile].map((path) => path && versionOf(path)).join();
+  return [files?.crlFile, files?.revokedFile].map((path) => path && fileVersionOf(path)).join();
 }
 
-function versionOf(path: string): string {
+function fileVersionOf(path: string): string {
   try {
     const { ino, size, ctimeMs } = statSync(path);
     return `${ino} ${size} ${ctimeMs}`;

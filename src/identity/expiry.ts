@@ -5,19 +5,19 @@
 import type { Credentials } from './credentials.ts';
 
 const DAY_MS = 86_400_000;
-const SOON_DAYS = 30;
-const NOT_RENEWED = `the host with the CA's key is not renewing it; see the agent's log, and "If the CA is lost" in docs/how-to/certificates.md`;
+const EXPIRY_WARNING_DAYS = 30;
+const NOT_RENEWED_HINT = `the host with the CA's key is not renewing it; see the agent's log, and "If the CA is lost" in docs/how-to/certificates.md`;
 
 export function refusesPeersWithin(credentials: Credentials, ms: number): boolean {
-  const thenMs = Date.now() + ms;
+  const horizonMs = Date.now() + ms;
   return credentials.expiries.some(
     ({ credential, untilMs }) =>
-      untilMs <= thenMs && !(credential === 'crl' && credentials.isRenewed),
+      untilMs <= horizonMs && !(credential === 'crl' && credentials.isRenewed),
   );
 }
 
 /** One sentence with a remedy for each credential that has expired or will within 30 days. */
-export function expiringSoon(
+export function expiryWarnings(
   credentials: Credentials,
   nowMs: number = Date.now(),
 ): readonly string[] {
@@ -33,11 +33,11 @@ export function expiringSoon(
     ],
   };
   return credentials.expiries.flatMap(({ credential, untilMs }) => {
-    if (untilMs - nowMs > SOON_DAYS * DAY_MS) return [];
-    const [what, byHand] = texts[credential];
+    if (untilMs - nowMs > EXPIRY_WARNING_DAYS * DAY_MS) return [];
+    const [what, manualRenewalHint] = texts[credential];
     const when = `${untilMs <= nowMs ? 'expired on' : 'is valid until'} ${new Date(untilMs).toISOString()}`;
     return [
-      `${what} ${when}: ${credentials.isRenewed && credential !== 'ca' ? NOT_RENEWED : byHand}`,
+      `${what} ${when}: ${credentials.isRenewed && credential !== 'ca' ? NOT_RENEWED_HINT : manualRenewalHint}`,
     ];
   });
 }

@@ -36,14 +36,14 @@ export interface IdentityFiles {
  */
 export function saveAuthority(directory: string, authority: Authority): void {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
-  write(join(directory, 'ca.key.pem'), authority.privateKeyPem, 'wx');
-  write(join(directory, 'ca.pem'), authority.certificatePem, 'wx');
+  writePemFile(join(directory, 'ca.key.pem'), authority.privateKeyPem, 'wx');
+  writePemFile(join(directory, 'ca.pem'), authority.certificatePem, 'wx');
 }
 
 export function loadAuthority(directory: string): Authority {
   return {
-    certificatePem: read(join(directory, 'ca.pem')),
-    privateKeyPem: readKey(join(directory, 'ca.key.pem')),
+    certificatePem: readPemFile(join(directory, 'ca.pem')),
+    privateKeyPem: readPrivateKeyFile(join(directory, 'ca.key.pem')),
   };
 }
 
@@ -59,9 +59,9 @@ export function identityFiles(directory: string, nodeId: string): IdentityFiles 
 export function saveNode(directory: string, identity: NodeIdentity): IdentityFiles {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const files = identityFiles(directory, identity.nodeId);
-  write(files.keyFile, identity.privateKeyPem, 'w');
-  write(files.certFile, identity.certificatePem, 'w');
-  write(files.caFile, identity.authorityPem, 'w');
+  writePemFile(files.keyFile, identity.privateKeyPem, 'w');
+  writePemFile(files.certFile, identity.certificatePem, 'w');
+  writePemFile(files.caFile, identity.authorityPem, 'w');
   return files;
 }
 
@@ -70,12 +70,12 @@ export function saveNode(directory: string, identity: NodeIdentity): IdentityFil
  * certificate has not expired. Throws `ERR_DWCP_IDENTITY` otherwise.
  */
 export function loadNode(files: IdentityFiles): NodeIdentity {
-  const certificatePem = read(files.certFile);
-  const privateKeyPem = readKey(files.keyFile);
-  const authorityPem = read(files.caFile);
-  const certificate = parse(files.certFile, () => new X509Certificate(certificatePem));
-  const authority = parse(files.caFile, () => new X509Certificate(authorityPem));
-  const key: KeyObject = parse(files.keyFile, () => createPrivateKey(privateKeyPem));
+  const certificatePem = readPemFile(files.certFile);
+  const privateKeyPem = readPrivateKeyFile(files.keyFile);
+  const authorityPem = readPemFile(files.caFile);
+  const certificate = parsePemOrThrow(files.certFile, () => new X509Certificate(certificatePem));
+  const authority = parsePemOrThrow(files.caFile, () => new X509Certificate(authorityPem));
+  const key: KeyObject = parsePemOrThrow(files.keyFile, () => createPrivateKey(privateKeyPem));
   if (!certificate.checkPrivateKey(key)) {
     throw identityError(`${files.keyFile} is not the key of ${files.certFile}`);
   }
@@ -90,13 +90,13 @@ export function loadNode(files: IdentityFiles): NodeIdentity {
 
 /** Replaces a file atomically and durably, because an agent may be reading it. */
 export function replaceFile(path: string, text: string, mode: number = 0o600): void {
-  const draft = `${path}.new`;
+  const temporaryPath = `${path}.new`;
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-    writeFileSync(draft, text, { mode });
-    flush(draft);
-    renameSync(draft, path);
-    flush(dirname(path));
+    writeFileSync(temporaryPath, text, { mode });
+    fsyncPath(temporaryPath);
+    renameSync(temporaryPath, path);
+    fsyncPath(dirname(path));
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot write ${path}: ${errno}`, {
@@ -107,7 +107,7 @@ export function replaceFile(path: string, text: string, mode: number = 0o600): v
   }
 }
 
-function flush(path: string): void {
+function fsyncPath(path: string): void {
   const descriptor = openSync(path, 'r');
   try {
     fsyncSync(descriptor);
@@ -116,7 +116,7 @@ function flush(path: string): void {
   }
 }
 
-function write(path: string, text: string, flag: 'w' | 'wx'): void {
+function writePemFile(path: string, text: string, flag: 'w' | 'wx'): void {
   try {
     writeFileSync(path, text, { mode: 0o600, flag });
   } catch (cause) {
@@ -134,7 +134,7 @@ function write(path: string, text: string, flag: 'w' | 'wx'): void {
   }
 }
 
-function read(path: string): string {
+function readPemFile(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch (cause) {
@@ -150,8 +150,8 @@ function read(path: string): string {
   }
 }
 
-function readKey(path: string): string {
-  const text = read(path);
+function readPrivateKeyFile(path: string): string {
+  const text = readPemFile(path);
   if ((statSync(path).mode & 0o077) !== 0) {
     throw new DwcpError(
       'ERR_DWCP_IDENTITY',
@@ -164,7 +164,7 @@ function readKey(path: string): string {
   return text;
 }
 
-function parse<T>(path: string, make: () => T): T {
+function parsePemOrThrow<T>(path: string, make: () => T): T {
   try {
     return make();
   } catch (cause) {

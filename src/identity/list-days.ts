@@ -1,3 +1,3 @@
 /** The default lifetime of a CRL, in days. */
-export const LIST_DAYS = 90;
-export const LIST_DAYS_MAX = 825;
+export const CRL_VALIDITY_DAYS = 90;
+export const CRL_VALIDITY_DAYS_MAX = 825;

@@ -11,8 +11,8 @@ import type { Notary } from '../ports/group/notary.ts';
 import type { Credentials } from './credentials.ts';
 import { nodeIdOf } from './node-id.ts';
 
-const LENGTH_BYTES = 2;
-const KEYS_MAX = 16_384;
+const LENGTH_PREFIX_BYTES = 2;
+const CACHED_KEYS_MAX = 16_384;
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
 export class CertificateNotary implements Notary {
@@ -21,15 +21,18 @@ export class CertificateNotary implements Notary {
    * Caches verified certificates by host, because verifying one costs several times as much as
    * verifying a signature.
    */
-  readonly #keys = new Map<string, { readonly der: Buffer; readonly key: KeyObject }>();
-  #authorities: readonly KeyObject[] | null = null;
+  readonly #verifiedKeyByHost = new Map<
+    string,
+    { readonly der: Buffer; readonly key: KeyObject }
+  >();
+  #authorityKeys: readonly KeyObject[] | null = null;
   #ownKey: { readonly raw: Buffer; readonly key: KeyObject } | null = null;
 
   constructor(credentials: Credentials) {
     this.#credentials = credentials;
     credentials.onChange(() => {
-      this.#keys.clear();
-      this.#authorities = null;
+      this.#verifiedKeyByHost.clear();
+      this.#authorityKeys = null;
       this.#ownKey = null;
     });
   }
@@ -41,39 +44,42 @@ export class CertificateNotary implements Notary {
       key: createPrivateKey(privateKeyPem),
     };
     const { raw, key } = this.#ownKey;
-    const length = Buffer.alloc(LENGTH_BYTES);
+    const length = Buffer.alloc(LENGTH_PREFIX_BYTES);
     length.writeUInt16BE(raw.length);
-    return Buffer.concat([length, raw, sign(digestFor(key), text, key)]);
+    return Buffer.concat([length, raw, sign(hashAlgorithmFor(key), text, key)]);
   }
 
   isSignedBy(host: string, text: Uint8Array, proof: Uint8Array): boolean {
     try {
-      const end = LENGTH_BYTES + Buffer.from(proof.subarray(0, LENGTH_BYTES)).readUInt16BE();
-      const key = this.#keyOf(host, proof.subarray(LENGTH_BYTES, end));
-      return key !== null && verify(digestFor(key), text, key, proof.subarray(end));
+      const certificateEnd =
+        LENGTH_PREFIX_BYTES + Buffer.from(proof.subarray(0, LENGTH_PREFIX_BYTES)).readUInt16BE();
+      const key = this.#keyOf(host, proof.subarray(LENGTH_PREFIX_BYTES, certificateEnd));
+      return (
+        key !== null && verify(hashAlgorithmFor(key), text, key, proof.subarray(certificateEnd))
+      );
     } catch {
       return false;
     }
   }
 
   onRenewed(listener: () => void): void {
-    let before = this.#credentials.identity.certificatePem;
+    let previousPem = this.#credentials.identity.certificatePem;
     this.#credentials.onChange(() => {
       const { certificatePem } = this.#credentials.identity;
-      if (certificatePem !== before) listener();
-      before = certificatePem;
+      if (certificatePem !== previousPem) listener();
+      previousPem = certificatePem;
     });
   }
 
   #keyOf(host: string, der: Uint8Array): KeyObject | null {
-    const cachedKey = this.#keys.get(host);
+    const cachedKey = this.#verifiedKeyByHost.get(host);
     if (cachedKey?.der.equals(der) === true) return cachedKey.key;
     const certificate = new X509Certificate(der);
-    this.#authorities ??= parsePublicKeys(this.#credentials.identity.authorityPem);
-    const isOurs = this.#authorities.some((authority) => certificate.verify(authority));
-    if (!isOurs || nodeIdOf(certificate) !== host) return null;
-    if (this.#keys.size >= KEYS_MAX) this.#keys.clear();
-    this.#keys.set(host, { der: certificate.raw, key: certificate.publicKey });
+    this.#authorityKeys ??= parsePublicKeys(this.#credentials.identity.authorityPem);
+    const isSignedByOurCa = this.#authorityKeys.some((authority) => certificate.verify(authority));
+    if (!isSignedByOurCa || nodeIdOf(certificate) !== host) return null;
+    if (this.#verifiedKeyByHost.size >= CACHED_KEYS_MAX) this.#verifiedKeyByHost.clear();
+    this.#verifiedKeyByHost.set(host, { der: certificate.raw, key: certificate.publicKey });
     return certificate.publicKey;
   }
 }
@@ -84,6 +90,6 @@ function parsePublicKeys(pem: string): readonly KeyObject[] {
 }
 
 /** The hash algorithm to sign with. Null for EdDSA keys, whose hash is built in. */
-function digestFor({ asymmetricKeyType }: KeyObject): string | null {
+function hashAlgorithmFor({ asymmetricKeyType }: KeyObject): string | null {
   return asymmetricKeyType === 'ed25519' || asymmetricKeyType === 'ed448' ? null : 'sha256';
 }

@@ -13,18 +13,18 @@ export interface RevocationList {
   /** Increases with every CRL that the CA signs. */
   readonly number: bigint;
   readonly nextUpdateMs: number;
-  /** The revoked serial numbers, normalised by `serialOf`. */
+  /** The revoked serial numbers, normalised by `normalizeSerial`. */
   readonly serials: ReadonlySet<string>;
 }
 
 /** The maximum number of revoked certificates, which is more than any cluster issues. */
-export const REVOKED_MAX = 100_000;
+export const REVOKED_CERTIFICATES_MAX = 100_000;
 /** The parser's own limit of ASN.1 nodes is reached at 2,500 entries. One with a reason has eight. */
-const NODES_MAX = 10 * REVOKED_MAX;
+const ASN1_NODES_MAX = 10 * REVOKED_CERTIFICATES_MAX;
 const FILE_BYTES_MAX = 16 * 2 ** 20;
 /** The label of a CRL's PEM block. OpenSSL accepts no other. */
-export const PEM_TAG = 'X509 CRL';
-export const CRL_NUMBER = '2.5.29.20';
+export const CRL_PEM_LABEL = 'X509 CRL';
+export const CRL_NUMBER_OID = '2.5.29.20';
 
 export function readRevocationList(
   path: string,
@@ -33,7 +33,7 @@ export function readRevocationList(
 ): RevocationList {
   const signed = readSigned(path, authorityPem);
   if (checksDates) checkDates(path, signed.crl);
-  return listOf(signed);
+  return toRevocationList(signed);
 }
 
 /** Checks the signature but not the dates. `source` names the text in errors. */
@@ -42,52 +42,59 @@ export function parseRevocationList(
   text: string,
   authorityPem: string,
 ): RevocationList {
-  const signed = parse(source, text);
+  const signed = parseCrlPem(source, text);
   checkSigner(source, signed.crl, authorityPem);
-  return listOf(signed);
+  return toRevocationList(signed);
 }
 
-function listOf({ crl, number }: SignedList): RevocationList {
+function toRevocationList({ crl, number }: SignedCrl): RevocationList {
   return {
-    pem: loadX509().PemConverter.encode(crl.rawData, PEM_TAG),
+    pem: loadX509().PemConverter.encode(crl.rawData, CRL_PEM_LABEL),
     number,
     nextUpdateMs: crl.nextUpdate?.getTime() ?? 0,
-    serials: new Set(crl.entries.map(({ serialNumber }) => serialOf(serialNumber))),
+    serials: new Set(crl.entries.map(({ serialNumber }) => normalizeSerial(serialNumber))),
   };
 }
 
 /** Normalises a serial number: upper case, without colons and leading zeros. */
-export function serialOf(text: string): string {
+export function normalizeSerial(text: string): string {
   return text.replaceAll(':', '').toUpperCase().replace(/^0+/, '');
 }
 
 /** Refuses an older CRL, which would readmit the certificates that were revoked since. */
-export function checkNotOlder(path: string, list: RevocationList, inUse: RevocationList): void {
-  if (list.number >= inUse.number) return;
+export function checkCrlNotOlder(
+  path: string,
+  list: RevocationList,
+  currentList: RevocationList,
+): void {
+  if (list.number >= currentList.number) return;
   throw invalidCrlError(
     path,
-    `is CRL number ${list.number}, older than number ${inUse.number}, which is in use`,
+    `is CRL number ${list.number}, older than number ${currentList.number}, which is in use`,
   );
 }
 
 /** Checks the signature but not the dates, so that the CA can renew an expired CRL. */
-export function readSigned(path: string, authorityPem: string): SignedList {
-  const list = parse(path, readText(path));
+export function readSigned(path: string, authorityPem: string): SignedCrl {
+  const list = parseCrlPem(path, readText(path));
   checkSigner(path, list.crl, authorityPem);
   return list;
 }
 
-export interface SignedList {
+export interface SignedCrl {
   readonly crl: x509.X509Crl;
   readonly number: bigint;
 }
 
-function parse(path: string, text: string): SignedList {
+function parseCrlPem(path: string, text: string): SignedCrl {
   try {
-    const crl = new (loadX509().X509Crl)(onlyBlock(text), { berOptions: { maxNodes: NODES_MAX } });
+    const crl = new (loadX509().X509Crl)(decodeSingleCrlBlock(text), {
+      berOptions: { maxNodes: ASN1_NODES_MAX },
+    });
     // Reading `entries` parses the whole list now, so that no error surfaces later.
-    if (crl.entries.length > REVOKED_MAX) throw new Error(`more than ${REVOKED_MAX} entries`);
-    return { crl, number: numberOf(crl) };
+    if (crl.entries.length > REVOKED_CERTIFICATES_MAX)
+      throw new Error(`more than ${REVOKED_CERTIFICATES_MAX} entries`);
+    return { crl, number: crlNumberOf(crl) };
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
     throw invalidCrlError(path, `is not a CRL in PEM format: ${why}`, cause);
@@ -109,10 +116,10 @@ function readText(path: string): string {
   }
 }
 
-function onlyBlock(text: string): ArrayBuffer {
+function decodeSingleCrlBlock(text: string): ArrayBuffer {
   const [block, ...others] = loadX509().PemConverter.decodeWithHeaders(text);
-  if (block?.type !== PEM_TAG || others.length > 0) {
-    throw new Error(`one block "${PEM_TAG}" is expected`);
+  if (block?.type !== CRL_PEM_LABEL || others.length > 0) {
+    throw new Error(`one block "${CRL_PEM_LABEL}" is expected`);
   }
   return block.rawData;
 }
@@ -121,16 +128,16 @@ function onlyBlock(text: string): ArrayBuffer {
  * Returns the CRL's sequence number. Throws on any critical extension, because such an extension
  * may mean that the list is incomplete.
  */
-function numberOf(crl: x509.X509Crl): bigint {
+function crlNumberOf(crl: x509.X509Crl): bigint {
   let number = 0n;
   for (const { type, critical, value } of crl.extensions) {
     if (critical) throw new Error(`its extension ${type} is not understood`);
-    if (type === CRL_NUMBER) number = integerOf(new Uint8Array(value));
+    if (type === CRL_NUMBER_OID) number = parseDerInteger(new Uint8Array(value));
   }
   return number;
 }
 
-function integerOf(der: Uint8Array): bigint {
+function parseDerInteger(der: Uint8Array): bigint {
   const bytes = der.subarray(2);
   if (der[0] !== 0x02 || der[1] !== bytes.length || bytes.length === 0 || bytes.length > 21) {
     throw new Error('its CRL number is malformed');
@@ -141,17 +148,17 @@ function integerOf(der: Uint8Array): bigint {
 function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): void {
   const { KeyUsageFlags, KeyUsagesExtension, X509Certificate: Certificate } = loadX509();
   const authority = new Certificate(authorityPem);
-  const uses = authority.getExtension(KeyUsagesExtension)?.usages;
-  if (uses !== undefined && (uses & KeyUsageFlags.cRLSign) === 0) {
+  const keyUsages = authority.getExtension(KeyUsagesExtension)?.usages;
+  if (keyUsages !== undefined && (keyUsages & KeyUsageFlags.cRLSign) === 0) {
     throw invalidCrlError(path, 'cannot be used: the CA certificate does not allow signing CRLs');
   }
   const hash = crl.signatureAlgorithm.hash?.name.replace('-', '').toLowerCase() ?? null;
   const { publicKey } = new X509Certificate(authorityPem);
   const signed = signedPart(new Uint8Array(crl.rawData));
-  const isOurs =
+  const isSignedByOurCa =
     crl.issuer === authority.subject &&
     verify(hash, signed, publicKey, new Uint8Array(crl.signature));
-  if (!isOurs) throw invalidCrlError(path, "was not signed by this host's CA");
+  if (!isSignedByOurCa) throw invalidCrlError(path, "was not signed by this host's CA");
 }
 
 /**
@@ -159,8 +166,8 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
  * sequence, with its header. The lengths were already validated when the CRL was parsed.
  */
 function signedPart(der: Uint8Array): Uint8Array {
-  const outer = der.subarray(headerBytes(der));
-  const header = headerBytes(outer);
+  const outer = der.subarray(derHeaderBytes(der));
+  const header = derHeaderBytes(outer);
   let bytes = outer[1] ?? 0;
   if (bytes >= 0x80) {
     bytes = outer.subarray(2, header).reduce((length, byte) => length * 256 + byte, 0);
@@ -168,7 +175,7 @@ function signedPart(der: Uint8Array): Uint8Array {
   return outer.subarray(0, header + bytes);
 }
 
-function headerBytes(der: Uint8Array): number {
+function derHeaderBytes(der: Uint8Array): number {
   const first = der[1] ?? 0;
   return first < 0x80 ? 2 : 2 + (first & 0x7f);
 }

@@ -7,11 +7,11 @@ import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { X509Certificate as Certificate, Extension, X509CrlEntryParams } from '@peculiar/x509';
 import { DwcpError } from '../util/errors.ts';
-import { ALGORITHM, type Authority, importKey } from './authority.ts';
+import { type Authority, importSigningKey, SIGNING_ALGORITHM } from './authority.ts';
 import { loadAuthority, replaceFile } from './files.ts';
-import { LIST_DAYS } from './list-days.ts';
+import { CRL_VALIDITY_DAYS } from './list-days.ts';
 import { nodeIdOf } from './node-id.ts';
-import { CRL_NUMBER, PEM_TAG, readSigned, serialOf } from './revocation-list.ts';
+import { CRL_NUMBER_OID, CRL_PEM_LABEL, normalizeSerial, readSigned } from './revocation-list.ts';
 import { loadX509 } from './x509.ts';
 
 const x509 = loadX509();
@@ -19,7 +19,7 @@ const DAY_MS = 86_400_000;
 /** Allows for hosts whose clocks run behind. */
 const KEEP_EXPIRED_DAYS = 30;
 
-export interface ListReceipt {
+export interface CrlSigningReceipt {
   readonly crlFile: string;
   readonly number: number;
   /** The serial numbers that this call added. */
@@ -38,13 +38,13 @@ export function crlFileOf(directory: string): string {
 export function recordIssued(directory: string, certificatePem: string): void {
   const certificate = new X509Certificate(certificatePem);
   const until = new Date(certificate.validTo).toISOString();
-  const line = `${serialOf(certificate.serialNumber)} ${nodeIdOf(certificate)} ${until}\n`;
+  const line = `${normalizeSerial(certificate.serialNumber)} ${nodeIdOf(certificate)} ${until}\n`;
   appendFileSync(issuedRecordPath(directory), line, { mode: 0o600 });
 }
 
 /** The serial numbers of a node's unexpired certificates. */
-export function issuedTo(directory: string, nodeId: string): readonly string[] {
-  return readIssued(directory)
+export function serialsIssuedTo(directory: string, nodeId: string): readonly string[] {
+  return readIssuedRecords(directory)
     .filter(({ node, untilMs }) => node === nodeId && untilMs > Date.now())
     .map(({ serial }) => serial);
 }
@@ -52,13 +52,15 @@ export function issuedTo(directory: string, nodeId: string): readonly string[] {
 /** The serial numbers that need no entry any more, because every host takes them for expired. */
 function longExpiredSerials(directory: string, signedMs: number): ReadonlySet<string> {
   // The last CRL must agree on the date, so that one run with a wrong clock readmits nobody.
-  const beforeMs = Math.min(Date.now(), signedMs) - KEEP_EXPIRED_DAYS * DAY_MS;
+  const cutoffMs = Math.min(Date.now(), signedMs) - KEEP_EXPIRED_DAYS * DAY_MS;
   return new Set(
-    readIssued(directory).flatMap(({ serial, untilMs }) => (untilMs < beforeMs ? serial : [])),
+    readIssuedRecords(directory).flatMap(({ serial, untilMs }) =>
+      untilMs < cutoffMs ? serial : [],
+    ),
   );
 }
 
-function readIssued(
+function readIssuedRecords(
   directory: string,
 ): readonly { serial: string; node: string; untilMs: number }[] {
   if (!existsSync(issuedRecordPath(directory))) return [];
@@ -70,40 +72,45 @@ function readIssued(
     });
 }
 
-/** Signs the next CRL, which adds the serial numbers `added` and is valid for `days` from now. Its number exceeds `after`. */
-export async function signList(
+/** Signs the next CRL, which adds the serial numbers `added` and is valid for `days` from now. Its number exceeds `previousNumber`. */
+export async function signNextCrl(
   directory: string,
   added: readonly string[],
-  days: number = LIST_DAYS,
-  after: bigint = 0n,
-): Promise<ListReceipt> {
+  days: number = CRL_VALIDITY_DAYS,
+  previousNumber: bigint = 0n,
+): Promise<CrlSigningReceipt> {
   const authority = loadAuthority(directory);
   const crlFile = crlFileOf(directory);
-  const before = existsSync(crlFile) ? readSigned(crlFile, authority.certificatePem) : null;
-  const expired = longExpiredSerials(directory, before?.crl.thisUpdate.getTime() ?? 0);
-  const previousEntries = (before?.crl.entries ?? []).filter(
-    ({ serialNumber }) => !expired.has(serialOf(serialNumber)),
+  const previousCrl = existsSync(crlFile) ? readSigned(crlFile, authority.certificatePem) : null;
+  const expiredSerials = longExpiredSerials(directory, previousCrl?.crl.thisUpdate.getTime() ?? 0);
+  const previousEntries = (previousCrl?.crl.entries ?? []).filter(
+    ({ serialNumber }) => !expiredSerials.has(normalizeSerial(serialNumber)),
   );
-  const revokedSerials = new Set(previousEntries.map(({ serialNumber }) => serialOf(serialNumber)));
-  const newSerials = [...new Set(added.map(serialOf))].filter(
-    (serial) => !revokedSerials.has(serial) && !expired.has(serial),
+  const revokedSerials = new Set(
+    previousEntries.map(({ serialNumber }) => normalizeSerial(serialNumber)),
+  );
+  const newSerials = [...new Set(added.map(normalizeSerial))].filter(
+    (serial) => !revokedSerials.has(serial) && !expiredSerials.has(serial),
   );
   const nowMs = Date.now();
   const nextUpdate = new Date(nowMs + days * DAY_MS);
-  const number = (before !== null && before.number > after ? before.number : after) + 1n;
+  const number =
+    (previousCrl !== null && previousCrl.number > previousNumber
+      ? previousCrl.number
+      : previousNumber) + 1n;
   const entries = [
     ...previousEntries.map(({ serialNumber, revocationDate }) => ({
       serialNumber,
       revocationDate,
     })),
     ...newSerials.map((serial) => ({
-      serialNumber: evenHex(serial),
+      serialNumber: padHexToWholeBytes(serial),
       revocationDate: new Date(nowMs),
     })),
   ];
   // The CRL is valid from yesterday, for hosts whose clocks run behind.
   const thisUpdate = new Date(nowMs - DAY_MS);
-  const pem = await sign(authority, { number, entries, thisUpdate, nextUpdate });
+  const pem = await signCrl(authority, { number, entries, thisUpdate, nextUpdate });
   replaceFile(crlFile, pem, 0o644);
   const goodUntil = nextUpdate.toISOString();
   return { crlFile, number: Number(number), added: newSerials, revoked: entries.length, goodUntil };
@@ -116,10 +123,10 @@ interface RevocationListFields {
   readonly nextUpdate: Date;
 }
 
-async function sign(authority: Authority, fields: RevocationListFields): Promise<string> {
+async function signCrl(authority: Authority, fields: RevocationListFields): Promise<string> {
   const certificate = new x509.X509Certificate(authority.certificatePem);
-  const uses = certificate.getExtension(x509.KeyUsagesExtension)?.usages;
-  if (uses !== undefined && (uses & x509.KeyUsageFlags.cRLSign) === 0) {
+  const keyUsages = certificate.getExtension(x509.KeyUsagesExtension)?.usages;
+  if (keyUsages !== undefined && (keyUsages & x509.KeyUsageFlags.cRLSign) === 0) {
     throw new DwcpError('ERR_DWCP_IDENTITY', 'this CA certificate does not allow signing CRLs', {
       hint: 'Create a new CA with "dwcp keys init", or list the revoked hosts in identity.revokedFile on every host.',
     });
@@ -128,25 +135,25 @@ async function sign(authority: Authority, fields: RevocationListFields): Promise
   const crl = await x509.X509CrlGenerator.create({
     ...rest,
     issuer: certificate.subject,
-    signingAlgorithm: ALGORITHM,
-    signingKey: await importKey(authority.privateKeyPem),
-    extensions: extensions(number, certificate),
+    signingAlgorithm: SIGNING_ALGORITHM,
+    signingKey: await importSigningKey(authority.privateKeyPem),
+    extensions: crlExtensions(number, certificate),
   });
-  return x509.PemConverter.encode(crl.rawData, PEM_TAG);
+  return x509.PemConverter.encode(crl.rawData, CRL_PEM_LABEL);
 }
 
-function extensions(number: bigint, authority: Certificate): Extension[] {
-  const bytes = Buffer.from(evenHex(number.toString(16)), 'hex');
+function crlExtensions(number: bigint, authority: Certificate): Extension[] {
+  const bytes = Buffer.from(padHexToWholeBytes(number.toString(16)), 'hex');
   // A set top bit would make the DER integer negative.
   const body = (bytes[0] ?? 0) < 0x80 ? bytes : Buffer.concat([Buffer.of(0), bytes]);
   const der = Buffer.concat([Buffer.of(2, body.length), body]);
   const keyId = authority.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
   const keyIdExtensions =
     keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId, false)];
-  return [new x509.Extension(CRL_NUMBER, false, der), ...keyIdExtensions];
+  return [new x509.Extension(CRL_NUMBER_OID, false, der), ...keyIdExtensions];
 }
 
-function evenHex(hex: string): string {
+function padHexToWholeBytes(hex: string): string {
   return hex.length % 2 === 0 ? hex : `0${hex}`;
 }
 

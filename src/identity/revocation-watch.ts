@@ -1,5 +1,5 @@
 /** Watches the revocation files, so that a change takes effect without a reload. */
-import { untilBeatMs } from '../util/beat.ts';
+import { untilAlignedTickMs } from '../util/beat.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { Credentials } from './credentials.ts';
 
@@ -7,13 +7,13 @@ import type { Credentials } from './credentials.ts';
  * How often the revocation files are polled for changes. Polling is cheap, and inotify would miss
  * files that are replaced or on a network file system.
  */
-const EVERY_MS = 1000;
+const POLL_INTERVAL_MS = 1000;
 
 /**
  * Reloads the revocation files whenever they change, and returns a function that stops this. An
  * invalid file is reported once per change, and the previous revocations stay in force.
  */
-export function watchRevoked(
+export function watchRevocationFiles(
   credentials: Credentials,
   onChange: (error: DwcpError | null) => void,
 ): () => void {
@@ -28,7 +28,8 @@ export function watchRevoked(
     }
     onChange(null);
   };
-  const scheduleReread = (): NodeJS.Timeout => setTimeout(reread, untilBeatMs(EVERY_MS)).unref();
+  const scheduleReread = (): NodeJS.Timeout =>
+    setTimeout(reread, untilAlignedTickMs(POLL_INTERVAL_MS)).unref();
   let timer = scheduleReread();
   return () => clearTimeout(timer);
 }

@@ -5,63 +5,65 @@ import { DwcpError } from '../util/errors.ts';
 import type { IdentityFiles } from './files.ts';
 import { nodeIdOf } from './node-id.ts';
 import {
-  checkNotOlder,
-  REVOKED_MAX,
+  checkCrlNotOlder,
+  normalizeSerial,
+  REVOKED_CERTIFICATES_MAX,
   type RevocationList,
   readRevocationList,
-  serialOf,
 } from './revocation-list.ts';
 
-export class Revoked {
+export class RevokedIdentities {
   readonly list: RevocationList | null;
   /** The node ids and serial numbers from `revokedFile`. */
-  readonly #names: ReadonlySet<string>;
-  readonly #serials: ReadonlySet<string>;
+  readonly #revokedFileEntries: ReadonlySet<string>;
+  readonly #revokedFileSerials: ReadonlySet<string>;
 
   constructor(names: readonly string[], list: RevocationList | null) {
     this.list = list;
-    this.#names = new Set(names);
-    this.#serials = new Set(names.map(serialOf));
+    this.#revokedFileEntries = new Set(names);
+    this.#revokedFileSerials = new Set(names.map(normalizeSerial));
   }
 
   has(certificate: X509Certificate): boolean {
-    const serial = serialOf(certificate.serialNumber);
-    if (this.list?.serials.has(serial) === true || this.#serials.has(serial)) return true;
-    return this.#names.size > 0 && this.#names.has(nodeIdOf(certificate));
+    const serial = normalizeSerial(certificate.serialNumber);
+    if (this.list?.serials.has(serial) === true || this.#revokedFileSerials.has(serial))
+      return true;
+    return this.#revokedFileEntries.size > 0 && this.#revokedFileEntries.has(nodeIdOf(certificate));
   }
 }
 
-export const NONE_REVOKED: Revoked = new Revoked([], null);
+export const NONE_REVOKED: RevokedIdentities = new RevokedIdentities([], null);
 
 export function readRevoked(
   files: IdentityFiles,
   authorityPem: string,
-  inUse: Revoked | null,
-): Revoked {
+  currentRevoked: RevokedIdentities | null,
+): RevokedIdentities {
   const { revokedFile, crlFile } = files;
-  const names = revokedFile === undefined ? [] : readNames(revokedFile);
+  const names = revokedFile === undefined ? [] : readRevokedFileEntries(revokedFile);
   if (crlFile === undefined && files.renew === true) {
     throw new DwcpError('ERR_DWCP_CONFIG', 'identity.renew needs identity.crlFile', {
       hint: "Copy the CA's crl.pem to this host, and name it in identity.crlFile.",
     });
   }
-  if (crlFile === undefined) return new Revoked(names, null);
+  if (crlFile === undefined) return new RevokedIdentities(names, null);
   const list = readRevocationList(crlFile, authorityPem, files.renew !== true);
-  if (inUse !== null && inUse.list !== null) checkNotOlder(crlFile, list, inUse.list);
-  return new Revoked(names, list);
+  if (currentRevoked !== null && currentRevoked.list !== null)
+    checkCrlNotOlder(crlFile, list, currentRevoked.list);
+  return new RevokedIdentities(names, list);
 }
 
 /** One node id or certificate serial number per line; `#` starts a comment. */
-function readNames(path: string): readonly string[] {
-  const names = linesOf(path).filter((name) => name !== '');
-  if (names.length <= REVOKED_MAX) return names;
-  throw new DwcpError('ERR_DWCP_LIMIT', `${path} has more than ${REVOKED_MAX} lines`, {
+function readRevokedFileEntries(path: string): readonly string[] {
+  const names = readLinesWithoutComments(path).filter((name) => name !== '');
+  if (names.length <= REVOKED_CERTIFICATES_MAX) return names;
+  throw new DwcpError('ERR_DWCP_LIMIT', `${path} has more than ${REVOKED_CERTIFICATES_MAX} lines`, {
     hint: 'Remove the entries of expired certificates from this list of revoked hosts.',
     isRetryable: false,
   });
 }
 
-function linesOf(path: string): string[] {
+function readLinesWithoutComments(path: string): string[] {
   try {
     const text = readFileSync(path, 'utf8');
     return text.split('\n').map((line) => line.replace(/#.*/, '').trim());

@@ -8,16 +8,16 @@ import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';
 
-type Claim = Pick<VoterKey, 'group' | 'nodeId' | 'publicKey'>;
+type VoterKeyClaim = Pick<VoterKey, 'group' | 'nodeId' | 'publicKey'>;
 
-function signedText({ group, nodeId, publicKey }: Claim): Uint8Array {
+function encodeClaim({ group, nodeId, publicKey }: VoterKeyClaim): Uint8Array {
   return new TextEncoder().encode(['dwcp-voter-1', group, nodeId, publicKey].join('\n'));
 }
 
 export function issueVoterKey(identity: NodeIdentity, group: string, publicKey: string): VoterKey {
   const { nodeId, certificatePem, privateKeyPem } = identity;
   const claim = { group, nodeId, publicKey };
-  const signature = sign('sha256', signedText(claim), privateKeyPem).toString('base64');
+  const signature = sign('sha256', encodeClaim(claim), privateKeyPem).toString('base64');
   return { ...claim, certificatePem, signature };
 }
 
@@ -26,7 +26,7 @@ export function issueVoterKey(identity: NodeIdentity, group: string, publicKey: 
  * voting key.
  */
 export function checkVoterKey(voterKey: VoterKey, authorityPem: string): void {
-  const why = problemOf(voterKey, authorityPem);
+  const why = whyVoterKeyInvalid(voterKey, authorityPem);
   if (why === null) return;
   throw new DwcpError(
     'ERR_DWCP_IDENTITY',
@@ -37,7 +37,7 @@ export function checkVoterKey(voterKey: VoterKey, authorityPem: string): void {
   );
 }
 
-function problemOf(voterKey: VoterKey, authorityPem: string): string | null {
+function whyVoterKeyInvalid(voterKey: VoterKey, authorityPem: string): string | null {
   try {
     const certificate = new X509Certificate(voterKey.certificatePem);
     if (!/^[0-9a-f]{64}$/.test(voterKey.publicKey)) return 'not an Ed25519 key';
@@ -46,7 +46,7 @@ function problemOf(voterKey: VoterKey, authorityPem: string): string | null {
       return 'its certificate is from another CA';
     if (nodeIdOf(certificate) !== voterKey.nodeId) return 'its certificate belongs to another node';
     const signature = Buffer.from(voterKey.signature, 'base64');
-    const isSigned = verify('sha256', signedText(voterKey), certificate.publicKey, signature);
+    const isSigned = verify('sha256', encodeClaim(voterKey), certificate.publicKey, signature);
     return isSigned ? null : 'not signed by that node';
   } catch (error) {
     return error instanceof Error ? error.message : String(error);

@@ -3,36 +3,38 @@ import { createRequire } from 'node:module';
 import type * as X509 from '@peculiar/x509';
 
 const require = createRequire(import.meta.url);
-let library: typeof X509 | undefined;
+let cachedLibrary: typeof X509 | undefined;
 
 /** Lazy, because the library takes a fifth of an agent's startup time and many agents have no CRL. */
 export function loadX509(): typeof X509 {
-  library ??= load();
-  return library;
+  cachedLibrary ??= loadWithoutGlobals();
+  return cachedLibrary;
 }
 
-function load(): typeof X509 {
-  const helpers = tslibHelpers();
-  const missing = Object.entries(metadataFunctions()).filter(([name]) => !(name in Reflect));
-  Object.assign(Reflect, Object.fromEntries(missing));
+function loadWithoutGlobals(): typeof X509 {
+  const previousGlobals = tslibGlobals();
+  const missingShims = Object.entries(reflectMetadataShims()).filter(
+    ([name]) => !(name in Reflect),
+  );
+  Object.assign(Reflect, Object.fromEntries(missingShims));
   try {
     return require('@peculiar/x509');
   } finally {
-    for (const [name] of missing) Reflect.deleteProperty(Reflect, name);
-    for (const [name] of tslibHelpers()) Reflect.deleteProperty(globalThis, name);
-    Object.defineProperties(globalThis, Object.fromEntries(helpers));
+    for (const [name] of missingShims) Reflect.deleteProperty(Reflect, name);
+    for (const [name] of tslibGlobals()) Reflect.deleteProperty(globalThis, name);
+    Object.defineProperties(globalThis, Object.fromEntries(previousGlobals));
   }
 }
 
 /** tslib, which the library depends on, also publishes its exports as globals such as `__extends`. */
-function tslibHelpers(): [string, PropertyDescriptor][] {
+function tslibGlobals(): [string, PropertyDescriptor][] {
   return Object.entries(Object.getOwnPropertyDescriptors(globalThis)).filter(
     ([name, { value }]) => name.startsWith('__') && typeof value === 'function',
   );
 }
 
 /** The three functions of `reflect-metadata` that the library needs, and only while it loads. */
-function metadataFunctions(): object {
+function reflectMetadataShims(): object {
   const metadata = new WeakMap<object, Map<unknown, unknown>>();
   const get = (key: unknown, target: object): unknown => metadata.get(target)?.get(key);
   const defineMetadata = (key: unknown, value: unknown, target: object): void => {

@@ -24,7 +24,7 @@ export interface RequestedAccelerator {
  * Test boots of the two demo guests. Each resolves with null if its guest boots under KVM, and
  * otherwise with the reason.
  */
-export interface KvmTrials {
+export interface KvmBootTrials {
   firmware(): Promise<string | null>;
   linux(): Promise<string | null>;
 }
@@ -32,25 +32,28 @@ export interface KvmTrials {
 /** Throws `ERR_DWCP_UNSUPPORTED` if `kvm` was requested and is not usable. */
 export async function chooseAccelerator(
   { accel, disk = false, prefersLinux }: RequestedAccelerator,
-  trials: KvmTrials,
+  trials: KvmBootTrials,
 ): Promise<AcceleratorChoice> {
   if (accel === 'tcg') return { accel, system: 'linux', accelReason: null };
-  const emulated = (accelReason: string, hint: string): AcceleratorChoice => {
+  const fallBackToTcg = (accelReason: string, hint: string): AcceleratorChoice => {
     if (accel === 'auto') return { accel: 'tcg', system: 'linux', accelReason };
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', `--accel kvm: ${accelReason}`, { hint });
   };
-  const noKvm = await trials.firmware();
-  if (noKvm !== null) {
-    return emulated(
-      `KVM is not usable on this machine (${noKvm})`,
+  const kvmFailure = await trials.firmware();
+  if (kvmFailure !== null) {
+    return fallBackToTcg(
+      `KVM is not usable on this machine (${kvmFailure})`,
       'Run "dwcp doctor" to see what KVM lacks, or use --accel tcg.',
     );
   }
-  const noLinux = await trials.linux();
-  if (noLinux === null) return { accel: 'kvm', system: 'linux', accelReason: null };
-  const accelReason = `Linux does not boot under this machine's KVM (${noLinux})`;
+  const linuxBootFailure = await trials.linux();
+  if (linuxBootFailure === null) return { accel: 'kvm', system: 'linux', accelReason: null };
+  const accelReason = `Linux does not boot under this machine's KVM (${linuxBootFailure})`;
   if (disk || (prefersLinux && accel === 'auto')) {
-    return emulated(accelReason, 'Only Linux uses the disk: leave out --disk, or use --accel tcg.');
+    return fallBackToTcg(
+      accelReason,
+      'Only Linux uses the disk: leave out --disk, or use --accel tcg.',
+    );
   }
   return { accel: 'kvm', system: 'firmware', accelReason };
 }

@@ -6,10 +6,10 @@ import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { DemoCluster } from './cluster.ts';
 
-const GROUP_WITHIN_MS = 60_000;
+const GROUP_READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 100;
 
-export class Carousel {
+export class RoundRobinMigrator {
   readonly #clients: DemoCluster['clients'];
 
   constructor({ clients }: DemoCluster) {
@@ -27,7 +27,7 @@ export class Carousel {
    * it tries anyway, so that the error says what is missing.
    */
   async board(vm: string, host: string, guestOptions: object): Promise<void> {
-    const deadlineMs = performance.now() + GROUP_WITHIN_MS;
+    const deadlineMs = performance.now() + GROUP_READY_TIMEOUT_MS;
     while (performance.now() < deadlineMs) {
       const { group, peers } = await this.client(host).status();
       if (group.leader !== null && peers.every(({ connected }) => connected)) break;

@@ -10,7 +10,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
 import { AdminClient } from '../agent/admin-client.ts';
-import { logLineForPeople } from '../agent/log/line.ts';
+import { humanReadableLogLine } from '../agent/log/line.ts';
 import { type Authority, createAuthority, issueNode } from '../identity/authority.ts';
 import { saveNode } from '../identity/files.ts';
 import type { HostPort } from '../ports/transport.ts';
@@ -18,13 +18,13 @@ import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
 import { freePorts } from './free-ports.ts';
 
-const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+const DWCP_BIN_PATH = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 /** On a busy, emulated machine, starting three Node.js processes can take minutes. */
-const READY_WITHIN_MS = 300_000;
-const EXIT_WITHIN_MS = 3_000;
+const READY_TIMEOUT_MS = 300_000;
+const EXIT_TIMEOUT_MS = 3_000;
 /** How many of an agent's last log lines are quoted when it fails to start. */
 const LOG_LINES_KEPT = 20;
-const NODES = ['a', 'b', 'c'] as const;
+const DEFAULT_NODE_IDS = ['a', 'b', 'c'] as const;
 
 export interface DemoCluster {
   readonly directory: string;
@@ -76,16 +76,16 @@ export interface DemoClusterOptions {
   readonly signal?: AbortSignal;
 }
 
-interface Agent {
+interface AgentProcess {
   readonly process: ChildProcess;
   readonly log: string[];
 }
 
 export async function startDemoCluster(options: DemoClusterOptions = {}): Promise<DemoCluster> {
-  const nodes = options.nodes ?? NODES;
+  const nodes = options.nodes ?? DEFAULT_NODE_IDS;
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-demo-'));
   const clients = new Map<string, AdminClient>();
-  const agents = new Map<string, Agent>();
+  const agents = new Map<string, AgentProcess>();
   let isStopping = false;
   const start = async (node: string): Promise<void> => {
     if (isStopping) throw startupCancelledError();
@@ -97,7 +97,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
       environment: options.environment?.(directory, node) ?? {},
     });
     agents.set(node, agent);
-    await agentReady(node, agent);
+    await awaitAgentReady(node, agent);
   };
   const pid = (node: string): number => {
     const agentPid = agents.get(node)?.process.pid;
@@ -110,9 +110,9 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     await new Promise((resolve) => child.once('exit', resolve));
   };
   const crash = (node: string): Promise<void> => {
-    const gone = exited(node);
+    const exitPromise = exited(node);
     agents.get(node)?.process.kill('SIGKILL');
-    return gone;
+    return exitPromise;
   };
   let starting: Promise<unknown> = Promise.resolve();
   let stopping: Promise<void> | null = null;
@@ -122,7 +122,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     await Promise.all([...agents.values()].map(stopAgent));
     // Wait for any agent that is still starting, since it may write to the directory removed below.
     await starting;
-    killLeftovers(directory);
+    killLeftoverVms(directory);
     rmSync(directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 50 });
   };
   const stop = () => {
@@ -135,7 +135,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     const ports = await freePorts(nodes.length * 2);
     const hostOf = (node: string) => options.hosts?.[node] ?? '127.0.0.1';
     const addressOf = (node: string, index: number) => `${hostOf(node)}:${ports[index]}`;
-    const eachReady = nodes.map(async (id, index) => {
+    const agentStarts = nodes.map(async (id, index) => {
       const peers = nodes.flatMap((peer, at) =>
         peer === id || options.joining?.some((node) => node === id || node === peer)
           ? []
@@ -151,10 +151,13 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
       await start(id);
       return ports[index + nodes.length] ?? 0;
     });
-    starting = Promise.allSettled(eachReady);
-    const ready = await Promise.race([Promise.all(eachReady), rejectOnAbort(options.signal)]);
+    starting = Promise.allSettled(agentStarts);
+    const adminPorts = await Promise.race([
+      Promise.all(agentStarts),
+      rejectOnAbort(options.signal),
+    ]);
     for (const [index, id] of nodes.entries()) {
-      const ownAddress = { host: hostOf(id), port: ready[index] ?? 0 };
+      const ownAddress = { host: hostOf(id), port: adminPorts[index] ?? 0 };
       const address = (await options.reach?.(id, ownAddress)) ?? ownAddress;
       clients.set(id, new AdminClient({ address, identity: operator, expectedNode: id }));
     }
@@ -167,7 +170,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
 }
 
 function programOf({ program }: DemoClusterOptions, node: string): string {
-  return (typeof program === 'function' ? program(node) : program) ?? BIN;
+  return (typeof program === 'function' ? program(node) : program) ?? DWCP_BIN_PATH;
 }
 
 /** Rejects when `signal` is aborted, and never resolves. */
@@ -208,7 +211,7 @@ function configFile(directory: string, id: string): string {
   return join(directory, `${id}.yaml`);
 }
 
-interface Spawn {
+interface SpawnOptions {
   readonly program: string;
   readonly prefix: readonly string[];
   readonly config: string;
@@ -216,17 +219,17 @@ interface Spawn {
   readonly environment: Readonly<Record<string, string>>;
 }
 
-function spawnAgent({ program, prefix, config, flags, environment }: Spawn): Agent {
+function spawnAgent({ program, prefix, config, flags, environment }: SpawnOptions): AgentProcess {
   // The operator's DWCP_ variables are dropped, because they would override the demo's configuration.
   // An agent trusts only its cluster's CA, and Node 20 would parse the extra ones at every start.
-  const clean = Object.entries(process.env).filter(
+  const inheritedEnv = Object.entries(process.env).filter(
     ([name]) => !name.startsWith('DWCP_') && name !== 'NODE_EXTRA_CA_CERTS',
   );
   const args = ['agent', '--json', '--config', config, ...flags];
   const command = [...prefix, process.execPath, program, ...args];
   const [first = process.execPath, ...rest] = command;
   const child = spawn(first, rest, {
-    env: { ...Object.fromEntries(clean), DWCP_NO_SETUP: '1', ...environment },
+    env: { ...Object.fromEntries(inheritedEnv), DWCP_NO_SETUP: '1', ...environment },
     stdio: ['ignore', 'pipe', 'pipe'],
     // Use a separate process group, so that Ctrl-C reaches only the demo, which then stops its
     // agents cleanly.
@@ -234,7 +237,7 @@ function spawnAgent({ program, prefix, config, flags, environment }: Spawn): Age
   });
   const log: string[] = [];
   createInterface({ input: child.stderr }).on('line', (json) => {
-    const line = logLineForPeople(json);
+    const line = humanReadableLogLine(json);
     log.push(line);
     if (log.length > LOG_LINES_KEPT) log.shift();
     process.stderr.write(`${line}\n`);
@@ -242,7 +245,7 @@ function spawnAgent({ program, prefix, config, flags, environment }: Spawn): Age
   return { process: child, log };
 }
 
-function agentReady(id: string, agent: Agent): Promise<void> {
+function awaitAgentReady(id: string, agent: AgentProcess): Promise<void> {
   return new Promise((resolve, reject) => {
     const refuse = (why: string) =>
       reject(
@@ -250,7 +253,7 @@ function agentReady(id: string, agent: Agent): Promise<void> {
           hint: '"dwcp doctor" says what this machine lacks.',
         }),
       );
-    const timer = setTimeout(() => refuse('did not become ready in time'), READY_WITHIN_MS);
+    const timer = setTimeout(() => refuse('did not become ready in time'), READY_TIMEOUT_MS);
     agent.process.once('exit', (code, signal) => {
       clearTimeout(timer);
       refuse(`exited with ${signal ?? code}`);
@@ -265,11 +268,11 @@ function agentReady(id: string, agent: Agent): Promise<void> {
   });
 }
 
-async function stopAgent(agent: Agent): Promise<void> {
+async function stopAgent(agent: AgentProcess): Promise<void> {
   const child = agent.process;
   if (child.exitCode !== null || child.signalCode !== null) return;
   await new Promise<void>((resolve) => {
-    const timer = setTimeout(() => child.kill('SIGKILL'), EXIT_WITHIN_MS);
+    const timer = setTimeout(() => child.kill('SIGKILL'), EXIT_TIMEOUT_MS);
     child.once('exit', () => {
       clearTimeout(timer);
       resolve();
@@ -282,7 +285,7 @@ async function stopAgent(agent: Agent): Promise<void> {
  * Kills the demo's VMs, which by design outlive their agents. They are recognized by the demo's
  * directory in their command line.
  */
-function killLeftovers(directory: string): void {
+function killLeftoverVms(directory: string): void {
   for (const entry of readdirSync('/proc')) {
     const pid = Number(entry);
     if (!Number.isInteger(pid) || pid === process.pid) continue;

@@ -9,18 +9,18 @@ const DISK_BYTES = 256 * MIB;
  * How much of the disk image is filled. The data is random, so that compression cannot shrink the
  * transfer.
  */
-const USED_BYTES = 64 * MIB;
+const RANDOM_FILL_BYTES = 64 * MIB;
 
 /**
  * Kernel arguments for the guest's workload: how much of the disk to write and check, and how much
  * to keep in the page cache.
  */
-export const DISK_WORKLOAD: string = `dwcp.disk=${4 * MIB} dwcp.disk-cached=${16 * MIB}`;
+export const DISK_WORKLOAD_KERNEL_ARGS: string = `dwcp.disk=${4 * MIB} dwcp.disk-cached=${16 * MIB}`;
 
 /** Creates the image, and returns the QEMU arguments that attach it. */
-export function diskArguments(directory: string): readonly string[] {
+export function createDemoDiskArguments(directory: string): readonly string[] {
   const filename = join(directory, 'disk.raw');
-  writeFileSync(filename, randomBytes(USED_BYTES), { flag: 'wx', mode: 0o600 });
+  writeFileSync(filename, randomBytes(RANDOM_FILL_BYTES), { flag: 'wx', mode: 0o600 });
   truncateSync(filename, DISK_BYTES);
   return rawDiskArguments(filename);
 }

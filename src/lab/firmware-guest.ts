@@ -9,7 +9,7 @@ const PAGE_BYTES = 4096;
 /**
  * The fraction of its RAM that this guest fills with data, the same as in the demo's Linux guest.
  */
-const FILL_SHARE = 0.8;
+const RAM_FILL_FRACTION = 0.8;
 /**
  * The guest uses 32-bit addresses, so it fills only the first 2 GiB: QEMU may place the rest of the
  * RAM above 4 GiB.
@@ -27,13 +27,22 @@ export interface FirmwareGuestOptions {
 }
 
 /** Assembles the firmware into `imagePath`. Returns the QEMU arguments of a KVM guest that runs it with kvmclock. */
-export async function firmwareGuest(
+export async function buildFirmwareGuest(
   imagePath: string,
   { memoryBytes, dirtyBytesPerSec, ticksPerSec = 50 }: FirmwareGuestOptions,
 ): Promise<readonly string[]> {
-  const pages = Math.floor(Math.min(memoryBytes * FILL_SHARE, FILL_BYTES_MAX) / PAGE_BYTES);
-  const perTick = Math.min(pages, Math.ceil(dirtyBytesPerSec / PAGE_BYTES / ticksPerSec));
-  const symbols = [`PAGES=${pages}`, `PAGES_PER_TICK=${perTick}`, `TICKS_PER_SEC=${ticksPerSec}`];
+  const filledPages = Math.floor(
+    Math.min(memoryBytes * RAM_FILL_FRACTION, FILL_BYTES_MAX) / PAGE_BYTES,
+  );
+  const pagesPerTick = Math.min(
+    filledPages,
+    Math.ceil(dirtyBytesPerSec / PAGE_BYTES / ticksPerSec),
+  );
+  const symbols = [
+    `PAGES=${filledPages}`,
+    `PAGES_PER_TICK=${pagesPerTick}`,
+    `TICKS_PER_SEC=${ticksPerSec}`,
+  ];
   await runScript('guests/counter.mjs', imagePath, 'rewriter', ...symbols);
   return [
     ...['-machine', 'q35', '-accel', 'kvm', '-cpu', 'host'],

@@ -8,16 +8,16 @@ import { createServer, type ListenOptions, type Server } from 'node:net';
 
 const FIRST_PORT = 10_240;
 /** The default start of `net.ipv4.ip_local_port_range`. */
-const END_PORT = 32_768;
+const EPHEMERAL_RANGE_START = 32_768;
 const TRIES_PER_PORT = 100;
-const MAX_CLAIMS = 512;
+const PORT_RESERVATIONS_MAX = 512;
 
 /**
  * Each port is reserved by binding an abstract Unix socket named after it, so that no other caller
  * picks the port while nothing listens on it. The kernel releases the reservation when this process
  * exits.
  */
-const claims: Server[] = [];
+const portReservations: Server[] = [];
 
 /** Returns `count` distinct ports; see `freePort`. */
 export function freePorts(count: number): Promise<readonly number[]> {
@@ -25,27 +25,27 @@ export function freePorts(count: number): Promise<readonly number[]> {
 }
 
 /** Returns a free port that this function will not give to any other caller, in any process. */
-export function freePort(tries: number = TRIES_PER_PORT): Promise<number> {
-  return freePortRange(1, tries);
+export function freePort(triesLeft: number = TRIES_PER_PORT): Promise<number> {
+  return freePortRange(1, triesLeft);
 }
 
 /** Returns the first of `count` consecutive ports; see `freePort`. */
 export async function freePortRange(
   count: number,
-  tries: number = TRIES_PER_PORT,
+  triesLeft: number = TRIES_PER_PORT,
 ): Promise<number> {
-  const first = randomInt(FIRST_PORT, END_PORT - count + 1);
+  const first = randomInt(FIRST_PORT, EPHEMERAL_RANGE_START - count + 1);
   try {
     for (let port = first; port < first + count; port += 1) {
-      claims.push((await listen({ path: `\0dwcp-port-${port}` })).unref());
-      if (claims.length > MAX_CLAIMS) claims.shift()?.close();
+      portReservations.push((await listen({ path: `\0dwcp-port-${port}` })).unref());
+      if (portReservations.length > PORT_RESERVATIONS_MAX) portReservations.shift()?.close();
       const probe = await listen({ port, host: '127.0.0.1' });
       await once(probe.close(), 'close');
     }
     return first;
   } catch (error) {
-    if (tries <= 1) throw error;
-    return freePortRange(count, tries - 1);
+    if (triesLeft <= 1) throw error;
+    return freePortRange(count, triesLeft - 1);
   }
 }
 

@@ -5,38 +5,40 @@
 
 type CleanUp = () => Promise<void> | void;
 
-const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
+const INTERRUPT_SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 const EXIT_INTERRUPTED = 130;
 const cleanUps: CleanUp[] = [];
-let ending: Promise<never> | undefined;
+let pendingExit: Promise<never> | undefined;
 
 /**
  * Runs `cleanUp` exactly once: after `work` succeeds or fails, or when a signal arrives first.
  * After a signal the promise never settles, because a failure of `work` would end the process in
  * the middle of the clean-ups.
  */
-export async function cleanedUp<T>(cleanUp: CleanUp, work: () => Promise<T>): Promise<T> {
-  if (cleanUps.length === 0) for (const signal of SIGNALS) process.on(signal, interrupted);
+export async function withCleanUp<T>(cleanUp: CleanUp, work: () => Promise<T>): Promise<T> {
+  if (cleanUps.length === 0)
+    for (const signal of INTERRUPT_SIGNALS) process.on(signal, onInterruptSignal);
   let cleaning: Promise<void> | undefined;
-  const once = (): Promise<void> => {
+  const cleanUpOnce = (): Promise<void> => {
     cleaning ??= Promise.resolve().then(cleanUp);
     return cleaning;
   };
-  cleanUps.push(once);
+  cleanUps.push(cleanUpOnce);
   try {
     return await work();
   } finally {
-    await (ending ?? once()).finally(async () => {
-      await ending;
-      cleanUps.splice(cleanUps.indexOf(once), 1);
-      if (cleanUps.length === 0) for (const signal of SIGNALS) process.off(signal, interrupted);
+    await (pendingExit ?? cleanUpOnce()).finally(async () => {
+      await pendingExit;
+      cleanUps.splice(cleanUps.indexOf(cleanUpOnce), 1);
+      if (cleanUps.length === 0)
+        for (const signal of INTERRUPT_SIGNALS) process.off(signal, onInterruptSignal);
     });
   }
 }
 
 /** Tools that end a process group, like timeout(1), send two signals. The second must not cut the clean-up short. */
-function interrupted(): void {
-  ending ??= cleanUpAndExit();
+function onInterruptSignal(): void {
+  pendingExit ??= cleanUpAndExit();
 }
 
 /** Clean-ups run in reverse order, because a later resource may depend on an earlier resource. */

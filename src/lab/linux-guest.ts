@@ -5,13 +5,13 @@ import { promisify } from 'node:util';
 import type { QemuBinary } from '../api.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { Accelerator } from './accelerator.ts';
-import { DISK_WORKLOAD } from './demo-disk.ts';
+import { DISK_WORKLOAD_KERNEL_ARGS } from './demo-disk.ts';
 
 // The path is relative to the compiled file in dist/src/lab.
-const SCRIPTS = fileURLToPath(new URL('../../../scripts/', import.meta.url));
-const FETCH_WITHIN_MS = 600_000;
+const SCRIPTS_DIRECTORY = fileURLToPath(new URL('../../../scripts/', import.meta.url));
+const FETCH_TIMEOUT_MS = 600_000;
 const MIB = 2 ** 20;
-const PROCESSOR = {
+const CPU_ARGS_BY_ACCELERATOR = {
   kvm: ['-accel', 'kvm', '-cpu', 'host'],
   tcg: ['-accel', 'tcg,thread=multi', '-cpu', 'max'],
 } as const;
@@ -43,30 +43,35 @@ export async function linuxGuest(
   // extra memory.
   const { fillPercent = options.disk ? 10 : 80 } = options;
   const workload = `dwcp.dirty=${options.dirtyBytesPerSec} dwcp.fill=${fillPercent}`;
-  if (!options.disk) return await linuxMachine('counter', options.memoryBytes, workload, accel);
-  return await linuxMachine('disk', options.memoryBytes, `${workload} ${DISK_WORKLOAD}`, accel);
+  if (!options.disk) return await prepareLinuxVm('counter', options.memoryBytes, workload, accel);
+  return await prepareLinuxVm(
+    'disk',
+    options.memoryBytes,
+    `${workload} ${DISK_WORKLOAD_KERNEL_ARGS}`,
+    accel,
+  );
 }
 
 /**
  * Returns QEMU and its arguments for one of the guests that scripts/guests/linux.mjs builds. The VM
  * has no network card.
  */
-export async function linuxMachine(
+export async function prepareLinuxVm(
   guest: 'counter' | 'disk' | 'kv' | 'reader',
   memoryBytes: number,
   workload: string,
   accel: Accelerator = 'tcg',
 ): Promise<LinuxGuest> {
   const qemu = await demoQemu();
-  const { kernel, initrd } = await script<{ readonly kernel: string; readonly initrd: string }>(
-    'guests/linux.mjs',
-    guest,
-  );
+  const { kernel, initrd } = await runScriptForJson<{
+    readonly kernel: string;
+    readonly initrd: string;
+  }>('guests/linux.mjs', guest);
   const size = `${Math.ceil(memoryBytes / MIB)}M`;
   return {
     qemu,
     args: [
-      ...['-machine', 'q35,memory-backend=ram0', ...PROCESSOR[accel]],
+      ...['-machine', 'q35,memory-backend=ram0', ...CPU_ARGS_BY_ACCELERATOR[accel]],
       ...['-object', `memory-backend-memfd,id=ram0,size=${size},share=on`, '-m', size],
       ...['-smp', '1', '-nodefaults', '-display', 'none', '-no-reboot'],
       ...['-serial', 'file:@RUN@/serial', '-kernel', kernel, '-initrd', initrd],
@@ -77,20 +82,24 @@ export async function linuxMachine(
 
 /** Downloads QEMU on first use. */
 export async function demoQemu(): Promise<QemuBinary> {
-  const { binary, args, env } = await script<QemuBinary>('qemu.mjs');
+  const { binary, args, env } = await runScriptForJson<QemuBinary>('qemu.mjs');
   return { binary, args, env };
 }
 
-async function script<T>(name: string, ...args: readonly string[]): Promise<T> {
+async function runScriptForJson<T>(name: string, ...args: readonly string[]): Promise<T> {
   return JSON.parse(await runScript(name, ...args)) as T;
 }
 
 /** Runs one of this package's scripts, and resolves with its output. */
 export async function runScript(name: string, ...args: readonly string[]): Promise<string> {
   try {
-    const { stdout } = await promisify(execFile)(process.execPath, [`${SCRIPTS}${name}`, ...args], {
-      timeout: FETCH_WITHIN_MS,
-    });
+    const { stdout } = await promisify(execFile)(
+      process.execPath,
+      [`${SCRIPTS_DIRECTORY}${name}`, ...args],
+      {
+        timeout: FETCH_TIMEOUT_MS,
+      },
+    );
     return stdout;
   } catch (cause) {
     const errorText = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);

@@ -23,22 +23,22 @@ export interface TickReport {
   readonly invariantHeld: boolean;
 }
 
-const TICK = /^tick ([0-9a-f]{8})(?: \d+)?$/;
+const TICK_LINE = /^tick ([0-9a-f]{8})(?: \d+)?$/;
 const SEARCH_INTERVAL_MS = 10;
-const READY_WITHIN_MS = 120_000;
-const READ_BYTES = 64 * 1024;
+const READY_TIMEOUT_MS = 120_000;
+const READ_BUFFER_BYTES = 64 * 1024;
 /** Enough bytes to hold a kernel panic. */
-const STDERR_TAIL_BYTES = 3000;
+const SERIAL_TAIL_BYTES = 3000;
 const LINE_BYTES_MAX = 4096;
 
 export class TickWatch {
-  readonly #files: () => readonly string[];
-  readonly #search: NodeJS.Timeout;
+  readonly #listSerialFiles: () => readonly string[];
+  readonly #searchTimer: NodeJS.Timeout;
   readonly #readers = new Map<string, SerialReader>();
-  #text = '';
+  #partialLine = '';
   #lastOutput = '';
-  #count: number | null = null;
-  #lastAtMs = 0;
+  #lastTickCount: number | null = null;
+  #lastTickAtMs = 0;
   #longestGapMs = 0;
   #fault: string | null = null;
 
@@ -47,14 +47,14 @@ export class TickWatch {
     dataDirs: readonly string[],
     files = (): readonly string[] => dataDirs.flatMap(serialFiles),
   ) {
-    this.#files = files;
-    this.#search = setInterval(() => this.#findSerials(), SEARCH_INTERVAL_MS);
+    this.#listSerialFiles = files;
+    this.#searchTimer = setInterval(() => this.#findSerials(), SEARCH_INTERVAL_MS);
   }
 
   /** Resolves when the guest has booted and printed its first count. */
   async ready(): Promise<void> {
-    const deadlineMs = performance.now() + READY_WITHIN_MS;
-    while (this.#count === null) {
+    const deadlineMs = performance.now() + READY_TIMEOUT_MS;
+    while (this.#lastTickCount === null) {
       if (performance.now() > deadlineMs) {
         throw new DwcpError(
           'ERR_DWCP_GUEST_FAILED',
@@ -71,7 +71,7 @@ export class TickWatch {
 
   /** Ends the search for further serial files. Those already found report their own changes. */
   stopSearching(): void {
-    clearInterval(this.#search);
+    clearInterval(this.#searchTimer);
   }
 
   reset(): void {
@@ -82,7 +82,7 @@ export class TickWatch {
   report(): TickReport {
     this.#readAll();
     return {
-      operations: this.#count ?? 0,
+      operations: this.#lastTickCount ?? 0,
       longestGapMs: this.#longestGapMs,
       invariantHeld: this.#fault === null,
     };
@@ -102,7 +102,7 @@ export class TickWatch {
   protected onOtherLine(_line: string): void {}
 
   #findSerials(): void {
-    for (const path of this.#files()) {
+    for (const path of this.#listSerialFiles()) {
       if (this.#readers.has(path)) continue;
       try {
         this.#readers.set(path, new SerialReader(path, () => this.#readAll()));
@@ -124,29 +124,31 @@ export class TickWatch {
 
   #read(text: string): void {
     const atMs = performance.now();
-    this.#lastOutput = (this.#lastOutput + text).slice(-STDERR_TAIL_BYTES);
-    const lines = (this.#text + text).split('\n');
-    this.#text = (lines.pop() ?? '').slice(-LINE_BYTES_MAX);
+    this.#lastOutput = (this.#lastOutput + text).slice(-SERIAL_TAIL_BYTES);
+    const lines = (this.#partialLine + text).split('\n');
+    this.#partialLine = (lines.pop() ?? '').slice(-LINE_BYTES_MAX);
     for (const line of lines) this.#line(line.replace('\r', ''), atMs);
   }
 
   #line(line: string, atMs: number): void {
-    const digits = TICK.exec(line)?.[1];
+    const digits = TICK_LINE.exec(line)?.[1];
     if (digits === undefined) {
       // Lines before the guest's first counter value are boot messages, so "tick" in one of them
       // does not indicate a truncated counter line.
-      const isFault = line.startsWith('BAD') || (line.includes('tick') && this.#count !== null);
+      const isFault =
+        line.startsWith('BAD') || (line.includes('tick') && this.#lastTickCount !== null);
       if (isFault) this.#fault ??= `the guest said "${line}"`;
       this.onOtherLine(line);
       return;
     }
     const count = Number.parseInt(digits, 16);
-    if (this.#count !== null) {
-      if (count !== this.#count + 1) this.#fault ??= `after ${this.#count} came ${count}`;
-      this.#longestGapMs = Math.max(this.#longestGapMs, atMs - this.#lastAtMs);
+    if (this.#lastTickCount !== null) {
+      if (count !== this.#lastTickCount + 1)
+        this.#fault ??= `after ${this.#lastTickCount} came ${count}`;
+      this.#longestGapMs = Math.max(this.#longestGapMs, atMs - this.#lastTickAtMs);
     }
-    this.#count = count;
-    this.#lastAtMs = atMs;
+    this.#lastTickCount = count;
+    this.#lastTickAtMs = atMs;
   }
 }
 
@@ -154,18 +156,18 @@ export class TickWatch {
 class SerialReader {
   readonly #fd: number;
   readonly #watcher: FSWatcher;
-  readonly #bytes = Buffer.alloc(READ_BYTES);
+  readonly #readBuffer = Buffer.alloc(READ_BUFFER_BYTES);
 
   constructor(path: string, onWritten: () => void) {
     this.#fd = openSync(path, 'r');
     this.#watcher = watch(`/proc/self/fd/${this.#fd}`, onWritten);
   }
 
-  read(take: (text: string) => void): void {
+  read(onText: (text: string) => void): void {
     for (;;) {
-      const got = readSync(this.#fd, this.#bytes, 0, READ_BYTES, null);
-      if (got > 0) take(this.#bytes.toString('latin1', 0, got));
-      if (got < READ_BYTES) return;
+      const bytesRead = readSync(this.#fd, this.#readBuffer, 0, READ_BUFFER_BYTES, null);
+      if (bytesRead > 0) onText(this.#readBuffer.toString('latin1', 0, bytesRead));
+      if (bytesRead < READ_BUFFER_BYTES) return;
     }
   }
 
@@ -179,8 +181,8 @@ function serialFiles(dataDir: string): readonly string[] {
   const directory = join(dataDir, 'qemu-guests');
   try {
     return readdirSync(directory).flatMap((guest) => {
-      const isThere = readdirSync(join(directory, guest)).includes('serial');
-      return isThere ? [join(directory, guest, 'serial')] : [];
+      const hasSerialFile = readdirSync(join(directory, guest)).includes('serial');
+      return hasSerialFile ? [join(directory, guest, 'serial')] : [];
     });
   } catch {
     return []; // No VM has run on this host yet, or its directory was just removed.

@@ -35,9 +35,9 @@ type Addon = MemoryAddon &
 // Relative to dist/src/native/addon.js.
 const ADDON_PATH = '../../../native/build/Release/dwcp.node';
 
-export const addon: Addon = load();
+export const addon: Addon = loadAddon();
 
-function load(): Addon {
+function loadAddon(): Addon {
   try {
     return createRequire(import.meta.url)(ADDON_PATH) as Addon;
   } catch (cause) {
@@ -66,12 +66,12 @@ export type NativeCallback<T> = (error: NativeError | null, value: T) => void;
 
 /** As `callNative`, for native work on another thread. `errorOf` may give that work's failure another code. */
 export async function callNativeAsync<T>(
-  ask: (done: NativeCallback<T>) => void,
+  startWork: (done: NativeCallback<T>) => void,
   errorOf: (cause: NativeError) => DwcpError = nativeError,
 ): Promise<T> {
   return await new Promise<T>((resolve, reject) =>
     callNative(() =>
-      ask((cause, value) => (cause === null ? resolve(value) : reject(errorOf(cause)))),
+      startWork((cause, value) => (cause === null ? resolve(value) : reject(errorOf(cause)))),
     ),
   );
 }

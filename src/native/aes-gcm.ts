@@ -8,13 +8,19 @@ export interface AesGcmLibrary {
   readonly bytesPerSec: number;
 }
 
-type Parts = readonly Uint8Array[];
+type ByteSegments = readonly Uint8Array[];
 
 /** One library's cipher, for tests. Each part of `from` is written to the same part of `to`. */
 export interface AesGcm {
   /** Returns the authentication tag. */
-  encrypt(nonce: Uint8Array, header: Uint8Array, from: Parts, to: Parts): Uint8Array;
-  open(nonce: Uint8Array, header: Uint8Array, from: Parts, to: Parts, tag: Uint8Array): boolean;
+  encrypt(nonce: Uint8Array, header: Uint8Array, from: ByteSegments, to: ByteSegments): Uint8Array;
+  open(
+    nonce: Uint8Array,
+    header: Uint8Array,
+    from: ByteSegments,
+    to: ByteSegments,
+    tag: Uint8Array,
+  ): boolean;
 }
 
 export interface AesGcmAddon {

@@ -114,16 +114,16 @@ export interface PacingBucket {
   take(bytes: number): void;
 }
 
-type Class<Given extends unknown[], T> = { new (...given: Given): T; readonly prototype: T };
+type NativeClass<Given extends unknown[], T> = { new (...args: Given): T; readonly prototype: T };
 
 export interface CoreAddon {
-  readonly LinkSendCore: Class<[windowBytes: number], LinkSendCore>;
-  readonly LinkReceiveCore: Class<[windowBytes: number, pageCount: number], LinkReceiveCore>;
-  readonly PageBatches: Class<[pageCount: number], PageBatches>;
-  readonly RefusalLog: Class<[], RefusalLog>;
-  readonly HeldPaths: Class<[], HeldPaths>;
-  readonly SeenNonces: Class<[lanes: number], SeenNonces>;
-  readonly PacingBucket: Class<[], PacingBucket>;
+  readonly LinkSendCore: NativeClass<[windowBytes: number], LinkSendCore>;
+  readonly LinkReceiveCore: NativeClass<[windowBytes: number, pageCount: number], LinkReceiveCore>;
+  readonly PageBatches: NativeClass<[pageCount: number], PageBatches>;
+  readonly RefusalLog: NativeClass<[], RefusalLog>;
+  readonly HeldPaths: NativeClass<[], HeldPaths>;
+  readonly SeenNonces: NativeClass<[lanes: number], SeenNonces>;
+  readonly PacingBucket: NativeClass<[], PacingBucket>;
   /** This and the next two functions are in `native/core/reuse.h`. */
   readonly mayBase: (seq: number, ackedSeq: number) => boolean;
   readonly isReplay: (isFreshNonce: boolean, isHeldChunk: boolean) => boolean;

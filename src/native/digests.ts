@@ -8,12 +8,12 @@ import {
   type Region,
 } from '../ports/memory.ts';
 import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
-import { keyBytes } from './memory.ts';
+import { digestKeyBytes } from './memory.ts';
 
 /** A table of digests in native memory. It lives until the handle is garbage-collected. */
 export type DigestTableHandle = { readonly brand: 'digest table' };
 
-export interface NativeRuns {
+export interface NativeDigestRuns {
   /** For each run, the number of its pages and that of its digests. */
   readonly counts: Uint32Array;
   readonly digests: Uint8Array;
@@ -37,9 +37,9 @@ export interface DigestAddon {
     firstPage: number,
     pageCount: number,
     key: Uint8Array | null,
-    done: NativeCallback<NativeRuns>,
+    done: NativeCallback<NativeDigestRuns>,
   ): void;
-  readDigestTable(table: DigestTableHandle, firstPage: number, pageCount: number): NativeRuns;
+  readDigestTable(table: DigestTableHandle, firstPage: number, pageCount: number): NativeDigestRuns;
   probeProcessPage(pid: number, address: bigint): void;
 }
 
@@ -53,16 +53,16 @@ export async function scanDigests(
   pageCount: number,
   key: DigestKey,
 ): Promise<Digests> {
-  return runsOf(
+  return toDigestRuns(
     await callNativeAsync((done) =>
-      addon.scanDigests(memory, firstPage, pageCount, keyBytes(key), done),
+      addon.scanDigests(memory, firstPage, pageCount, digestKeyBytes(key), done),
     ),
   );
 }
 
 export function digestTableOf(handle: DigestTableHandle): DigestTable {
   return (firstPage, pageCount) =>
-    runsOf(callNative(() => addon.readDigestTable(handle, firstPage, pageCount)));
+    toDigestRuns(callNative(() => addon.readDigestTable(handle, firstPage, pageCount)));
 }
 
 /** Throws, with an `errno`, unless the page at `address` of process `pid` can be read. */
@@ -70,7 +70,7 @@ export function probeProcessPage(pid: number, address: bigint): void {
   callNative(() => addon.probeProcessPage(pid, address));
 }
 
-export function runsOf({ counts, digests }: NativeRuns): Digests {
+export function toDigestRuns({ counts, digests }: NativeDigestRuns): Digests {
   const runs: DigestRun[] = [];
   for (let at = 0, from = 0; at < counts.length; at += 2) {
     const end = from + (counts[at + 1] ?? 0) * PAGE_DIGEST_BYTES;

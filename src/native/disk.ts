@@ -5,8 +5,8 @@
 import type { DigestKey, Digests, PageSet, Region } from '../ports/memory.ts';
 import { DwcpError } from '../util/errors.ts';
 import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
-import { type NativeRuns, runsOf } from './digests.ts';
-import { keyBytes, type NativeRegion } from './memory.ts';
+import { type NativeDigestRuns, toDigestRuns } from './digests.ts';
+import { digestKeyBytes, type NativeRegion } from './memory.ts';
 
 interface ImageHandle {
   writeRegion(): NativeRegion;
@@ -16,7 +16,7 @@ interface ImageHandle {
     survey: DiskSurvey | null,
     done: NativeCallback<number>,
   ): void;
-  digests(firstPage: number, pageCount: number, done: NativeCallback<NativeRuns>): void;
+  digests(firstPage: number, pageCount: number, done: NativeCallback<NativeDigestRuns>): void;
   forgetDigests(done: NativeCallback<void>): void;
   flush(done: NativeCallback<void>): void;
   close(flushes: boolean, done: NativeCallback<void>): void;
@@ -26,16 +26,19 @@ export interface DiskAddon {
   readonly DiskImage: new (
     sizeBytes: number,
     digestKey: Uint8Array | null,
-    ...place: ImageLocation
+    ...location: ImageLocation
   ) => ImageHandle;
-  readonly DiskContents: new (secret: Uint8Array, of: number | ImageHandle) => DiskContents;
+  readonly DiskContents: new (
+    secret: Uint8Array,
+    pageCountOrImage: number | ImageHandle,
+  ) => DiskContentIndex;
   readonly DiskReader: new (
     region: Region,
     socketPath: string,
     exportName: string,
     bitmap: string,
     survey: DiskSurvey | null,
-    contents: DiskContents | null,
+    contents: DiskContentIndex | null,
   ) => {
     next(pages: PageSet, bytesMax: number, done: NativeCallback<number>): void;
     close(): void;
@@ -70,7 +73,7 @@ export interface DiskSurvey {
  * An index by which a page can be sent as a reference to an equal block of a disk; for
  * `BulkLink.shareDisk`.
  */
-export interface DiskContents {
+export interface DiskContentIndex {
   close(): void;
 }
 
@@ -89,8 +92,10 @@ export type ImageLocation =
 export class DiskImage {
   readonly #handle: ImageHandle;
 
-  constructor(sizeBytes: number, digestKey: DigestKey, ...place: ImageLocation) {
-    this.#handle = callNative(() => new addon.DiskImage(sizeBytes, keyBytes(digestKey), ...place));
+  constructor(sizeBytes: number, digestKey: DigestKey, ...location: ImageLocation) {
+    this.#handle = callNative(
+      () => new addon.DiskImage(sizeBytes, digestKeyBytes(digestKey), ...location),
+    );
   }
 
   /**
@@ -102,9 +107,9 @@ export class DiskImage {
 
   /**
    * Returns the index through which the destination finds a referenced block in this image. It is
-   * the counterpart of the source's {@link indexDisk}.
+   * the counterpart of the source's {@link createDiskContentIndex}.
    */
-  contents(secret: Uint8Array): DiskContents {
+  contents(secret: Uint8Array): DiskContentIndex {
     return new addon.DiskContents(secret, this.#handle);
   }
 
@@ -114,7 +119,7 @@ export class DiskImage {
    * the end of a page of hashes. With `survey`, each page's hash is also stored there.
    */
   scan(firstPage: number, pageCount: number, survey: DiskSurvey | null = null): Promise<number> {
-    return onStorage((done) => this.#handle.scan(firstPage, pageCount, survey, done));
+    return callStorageAsync((done) => this.#handle.scan(firstPage, pageCount, survey, done));
   }
 
   /**
@@ -122,28 +127,30 @@ export class DiskImage {
    * early after about 32 MiB of data. This also works after `close`.
    */
   async digests(firstPage: number, pageCount: number): Promise<Digests> {
-    return runsOf(await onStorage((done) => this.#handle.digests(firstPage, pageCount, done)));
+    return toDigestRuns(
+      await callStorageAsync((done) => this.#handle.digests(firstPage, pageCount, done)),
+    );
   }
 
   /** Frees the memory of the digests. */
   forgetDigests(): Promise<void> {
-    return onStorage((done) => this.#handle.forgetDigests(done));
+    return callStorageAsync((done) => this.#handle.forgetDigests(done));
   }
 
   flush(): Promise<void> {
-    return onStorage((done) => this.#handle.flush(done));
+    return callStorageAsync((done) => this.#handle.flush(done));
   }
 
   /** Closes the image. Once the promise has settled, even by rejecting, nothing accesses it. */
   close({ flushes }: { readonly flushes: boolean }): Promise<void> {
-    return onStorage((done) => this.#handle.close(flushes, done));
+    return callStorageAsync((done) => this.#handle.close(flushes, done));
   }
 }
 
 /**
  * Creates an empty index from a page's content to its position on a disk. A disk reader fills it.
  */
-export function indexDisk(secret: Uint8Array, pageCount: number): DiskContents {
+export function createDiskContentIndex(secret: Uint8Array, pageCount: number): DiskContentIndex {
   return new addon.DiskContents(secret, pageCount);
 }
 
@@ -173,7 +180,7 @@ export interface WantedPages {
   /** Selects the pages whose hashes differ from the destination's, which are freed as they are used. */
   readonly survey?: DiskSurvey;
   /** An index to which every page that is read is added, whether selected or not. */
-  readonly contents?: DiskContents;
+  readonly contents?: DiskContentIndex;
 }
 
 export interface DiskReaderOptions extends WantedPages {
@@ -200,7 +207,7 @@ export function openDiskReader(options: DiskReaderOptions): NativeDiskReader {
   const { region, socketPath, exportName, bitmap = '', survey = null, contents = null } = options;
   const reader = new addon.DiskReader(region, socketPath, exportName, bitmap, survey, contents);
   return {
-    next: (pages, bytesMax) => onStorage((done) => reader.next(pages, bytesMax, done)),
+    next: (pages, bytesMax) => callStorageAsync((done) => reader.next(pages, bytesMax, done)),
     close: () => reader.close(),
   };
 }
@@ -212,7 +219,7 @@ export function createSparseRegion(pageCount: number): NativeRegion {
 
 /** Frees the memory of these pages. The set must not change meanwhile. */
 export function dropPages(region: Region, pages: PageSet): Promise<void> {
-  return onStorage((done) => addon.dropPages(region, pages, done));
+  return callStorageAsync((done) => addon.dropPages(region, pages, done));
 }
 
 /** The size of a file or a device, and whether a process holds a lock there, as every QEMU does on its images. */
@@ -225,16 +232,16 @@ export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
  * job of one thread, whereas `node:fs` would return to the event loop after each.
  */
 export function readPieces(fd: number, offsets: readonly number[], bytes: number): Promise<Buffer> {
-  return onStorage((done) => addon.readPieces(fd, offsets, bytes, done));
+  return callStorageAsync((done) => addon.readPieces(fd, offsets, bytes, done));
 }
 
 /** Calls fsync on files or directories. They share one commit of the file system's journal. */
 export function syncPaths(paths: readonly string[]): Promise<void> {
-  return onStorage((done) => addon.syncPaths(paths, done));
+  return callStorageAsync((done) => addon.syncPaths(paths, done));
 }
 
-function onStorage<T>(ask: (done: NativeCallback<T>) => void): Promise<T> {
-  return callNativeAsync(ask, (cause) => {
+function callStorageAsync<T>(startWork: (done: NativeCallback<T>) => void): Promise<T> {
+  return callNativeAsync(startWork, (cause) => {
     const { message, errno = 'EIO' } = cause;
     return new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno });
   });

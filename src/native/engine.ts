@@ -8,8 +8,8 @@ import type { RdmaPolicy } from '../ports/rdma.ts';
 import type {
   BulkLinkCounters,
   BulkLinkLanes,
-  BulkPathFacts,
-  BulkTuning,
+  BulkPathStats,
+  BulkTuningProgress,
   PageReceiveCounters,
   PageSendCounters,
   ProbeProgress,
@@ -103,8 +103,8 @@ export interface NativeEngine {
     chunkBytes: number,
     unreadTimeoutMs: number,
   ): string | null;
-  linkTuning(link: number): BulkTuning | null;
-  pathFacts(link: number, streamsMax: number): BulkPathFacts | null;
+  linkTuning(link: number): BulkTuningProgress | null;
+  pathFacts(link: number, streamsMax: number): BulkPathStats | null;
   linkCounters(link: number): BulkLinkCounters | null;
   linkLanes(link: number): BulkLinkLanes | null;
   closeLink(link: number): void;

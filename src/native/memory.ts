@@ -4,13 +4,13 @@ import type {
   DirtyScan,
   DirtyTracker,
   DirtyTrackingBackend,
-  Holes,
-  KernelTracking,
+  HolePolicy,
+  KernelTrackingBackend,
   PageSet,
   Region,
   TrackedSlice,
 } from '../ports/memory.ts';
-import { complete } from '../util/promised.ts';
+import { completeFromPromise } from '../util/promised.ts';
 import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
 
 /** A memfd that is mapped shared, so any process that gets `fd` sees the same memory. */
@@ -175,7 +175,7 @@ export interface ExternalTrackingOptions {
    * The process is a KVM hypervisor, so tracking must avoid disturbing the guest's page tables that
    * KVM maintains.
    */
-  readonly hasOwnTables: boolean;
+  readonly usesKvm: boolean;
 }
 
 /**
@@ -185,17 +185,17 @@ export interface ExternalTrackingOptions {
 export function trackExternalProcess({
   pid,
   ranges,
-  hasOwnTables,
+  usesKvm,
 }: ExternalTrackingOptions): DirtyTracker {
   const where = BigUint64Array.from(
     ranges.flatMap(({ address, sizeBytes, fd = -1 }) => [address, BigInt(sizeBytes), BigInt(fd)]),
   );
-  const backend = hasOwnTables ? 'outside-kvm' : 'outside';
+  const backend = usesKvm ? 'outside-kvm' : 'outside';
   const tracker = callNative(() => new addon.DirtyTracker(backend, pid, where));
   return {
     ...toDirtyTracker(tracker),
     trackNextSlice: (into, holes, done) =>
-      complete(
+      completeFromPromise(
         () =>
           callNativeAsync<TrackedSlice>((answer) =>
             tracker.trackNextSlice(into, holes === 'skip', answer),
@@ -210,7 +210,7 @@ function toDirtyTracker(tracker: NativeTracker): DirtyTracker {
   return {
     backend: tracker.backend,
     scan: (into, vm, done) =>
-      complete(
+      completeFromPromise(
         () => callNativeAsync<DirtyScan>((answer) => tracker.scan(into, vm === 'paused', answer)),
         done,
       ),
@@ -222,19 +222,19 @@ function toDirtyTracker(tracker: NativeTracker): DirtyTracker {
  * Tests a tracking backend on a few pages of this process. Throws if the kernel refuses a step
  * (with the step's name and errno), or if the scan misses a write.
  */
-export function probeWriteTracking(backend: KernelTracking | 'outside'): void {
+export function probeWriteTracking(backend: KernelTrackingBackend | 'outside'): void {
   callNative(() => addon.probeWriteTracking(backend));
 }
 
 let cachedBestBackend: DirtyTrackingBackend | null = null;
 
 /** The backend that `auto` picks on this machine, probed once. */
-export function bestTracking(): DirtyTrackingBackend {
-  cachedBestBackend ??= (['pagemap-scan', 'soft-dirty'] as const).find(isTracked) ?? 'rehash';
+export function bestTrackingBackend(): DirtyTrackingBackend {
+  cachedBestBackend ??= (['pagemap-scan', 'soft-dirty'] as const).find(isBackendUsable) ?? 'rehash';
   return cachedBestBackend;
 }
 
-function isTracked(backend: KernelTracking): boolean {
+function isBackendUsable(backend: KernelTrackingBackend): boolean {
   try {
     probeWriteTracking(backend);
     return true;
@@ -244,7 +244,7 @@ function isTracked(backend: KernelTracking): boolean {
 }
 
 /** Converts a digest key from hex to the bytes that the addon takes. */
-export function keyBytes(key: DigestKey): Uint8Array | null {
+export function digestKeyBytes(key: DigestKey): Uint8Array | null {
   return key === null ? null : Buffer.from(key, 'hex');
 }
 
@@ -254,10 +254,10 @@ export function digestPages(
   firstPage: number,
   pageCount: number,
   key: DigestKey = null,
-  holes: Holes = 'read',
+  holes: HolePolicy = 'read',
 ): Uint8Array {
   return callNative(() =>
-    addon.digestPages(region, firstPage, pageCount, keyBytes(key), holes === 'skip'),
+    addon.digestPages(region, firstPage, pageCount, digestKeyBytes(key), holes === 'skip'),
   );
 }
 

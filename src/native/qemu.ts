@@ -5,10 +5,10 @@
 import type { DigestKey } from '../ports/memory.ts';
 import { addon, callNative } from './addon.ts';
 import type { DigestTableHandle } from './digests.ts';
-import { keyBytes, type NativeRegion } from './memory.ts';
+import { digestKeyBytes, type NativeRegion } from './memory.ts';
 
 export interface QemuAddon {
-  qemuRoundTrip(bytes: Uint8Array, pieceBytes: number, multifd: boolean): QemuStreamAccount;
+  qemuRoundTrip(bytes: Uint8Array, pieceBytes: number, multifd: boolean): QemuStreamSummary;
   readonly QemuSource: new (
     onEvents: (events: readonly QemuSourceEvent[]) => void,
     listenPath: string,
@@ -34,7 +34,7 @@ export interface QemuAddon {
 }
 
 /** The counts from parsing a stream, and the stream's bytes after serialising it again. */
-export interface QemuStreamAccount {
+export interface QemuStreamSummary {
   readonly bytes: Uint8Array;
   readonly pages: number;
   readonly zeroPages: number;
@@ -52,7 +52,7 @@ export function qemuRoundTrip(
   bytes: Uint8Array,
   pieceBytes: number,
   connection: 'main' | 'multifd',
-): QemuStreamAccount {
+): QemuStreamSummary {
   return addon.qemuRoundTrip(bytes, pieceBytes, connection === 'multifd');
 }
 
@@ -202,7 +202,7 @@ export function openQemuTarget(
   onEvent: (event: QemuTargetEvent) => void,
 ): NativeQemuTarget {
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
-  const key = keyBytes(digestKey);
+  const key = digestKeyBytes(digestKey);
   return callNative(
     () => new addon.QemuTarget(onEvents, listenPath, qemuPath, pid ?? 0, ramPages, key),
   );

@@ -3,7 +3,7 @@
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { Guest } from './hypervisor.ts';
 import type { DomainId } from './libvirt/daemon.ts';
-import type { WrittenDisk } from './vmm/disk-images.ts';
+import type { WritableDisk } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
 
 /** Lists libvirt's domains. It is `node.domains`. */
@@ -86,7 +86,7 @@ export interface DomainOverlay {
 }
 
 export interface ActiveDomain extends DomainId {
-  readonly disks: readonly WrittenDisk[];
+  readonly disks: readonly WritableDisk[];
 }
 
 /** A domain as this host's libvirt has it. */
@@ -99,7 +99,7 @@ export interface LocalDomain extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved'
 }
 
 /** What libvirt's hook asks before a domain gets a QEMU. */
-export interface HookQuestion {
+export interface DomainStartQuery {
   readonly name: string;
   readonly uuid: string;
   /** The migration that the domain's XML names, or null. */
@@ -114,7 +114,7 @@ export interface DomainHook {
   /** Installs the hook for these UUIDs, durably, if libvirt is installed. It need not be running. */
   guard(uuids: readonly string[], done: Completion<void>): void;
   /** Answers the hook until the returned function is called. A failure refuses the start. */
-  serve(answer: (question: HookQuestion, done: Completion<void>) => void): () => void;
+  serve(answer: (question: DomainStartQuery, done: Completion<void>) => void): () => void;
 }
 
 /** This host's libvirt. A call about a domain waits while the hook runs for that domain. */

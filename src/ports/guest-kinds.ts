@@ -22,7 +22,7 @@ export interface GuestAbilities {
   readonly canReattach: boolean;
 }
 
-export const ABILITIES: Readonly<Record<GuestKind, GuestAbilities>> = {
+export const ABILITIES_BY_GUEST_KIND: Readonly<Record<GuestKind, GuestAbilities>> = {
   memory: { postcopy: false, canReattach: true },
   qemu: { postcopy: true, canReattach: false },
   libvirt: { postcopy: false, canReattach: false },

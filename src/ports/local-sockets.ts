@@ -21,7 +21,7 @@ export interface LocalConnection {
   /**
    * If set, all of the local program's output must pass this check before it is sent to the peer.
    */
-  readonly gate?: DataInspector;
+  readonly outputInspector?: DataInspector;
   /**
    * Routes one direction of the connection through `inspect`, and returns the descriptor that replaces
    * `fd` for that direction. `onEnd` gets null once end-of-file was forwarded, or a reason when the
@@ -45,7 +45,7 @@ export interface LocalConnection {
 export interface Transcoder {
   /** The descriptor that carries the encoded data. Valid until `close`, as is `counters`. */
   readonly fd: number;
-  counters(): CarriedCounters;
+  counters(): TranscoderCounters;
   close(): void;
 }
 
@@ -54,10 +54,10 @@ export interface Transcoder {
  * `handshake` and `disk`: NBD's negotiation and its requests, where the local program is an NBD
  * client. `stream`: any other data.
  */
-export type Stage = 'silent' | 'handshake' | 'disk' | 'stream';
+export type RelayStage = 'silent' | 'handshake' | 'disk' | 'stream';
 
-export interface CarriedCounters {
-  readonly stage: Stage;
+export interface TranscoderCounters {
+  readonly stage: RelayStage;
   /** Byte counts as the local program sees them, without encoding. */
   readonly sentBytes: number;
   readonly receivedBytes: number;
@@ -78,9 +78,9 @@ export interface LocalSockets {
    * stale Unix socket at the same path is replaced.
    */
   listen(
-    place: SocketAddress,
+    address: SocketAddress,
     onConnection: (connection: LocalConnection) => void,
     done: Completion<{ close(): void }>,
   ): void;
-  dial(place: SocketAddress, done: Completion<LocalConnection>): void;
+  dial(address: SocketAddress, done: Completion<LocalConnection>): void;
 }

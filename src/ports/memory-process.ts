@@ -7,7 +7,7 @@ import type { GuestReference, WorkloadReport } from './hypervisor.ts';
 import type { DigestKey, Digests, DirtyTracker, PageSet, Region } from './memory.ts';
 
 /** A range of pages, starting at `firstPage`, to hash with `key`. */
-export interface HashedPages {
+export interface PagesToHash {
   readonly region: Region;
   readonly firstPage: number;
   readonly key: Uint8Array;
@@ -30,9 +30,9 @@ export interface PageHost {
     key: DigestKey,
     done: Completion<Digests>,
   ): void;
-  hashPages(pages: HashedPages, pageCount: number): Uint8Array;
+  hashPages(pages: PagesToHash, pageCount: number): Uint8Array;
   /** Removes from `set` the pages that match these hashes, and returns how many they are. */
-  removeEqualPages(pages: HashedPages, hashes: Uint8Array, set: PageSet): number;
+  removeEqualPages(pages: PagesToHash, hashes: Uint8Array, set: PageSet): number;
 }
 
 /**

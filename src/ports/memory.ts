@@ -24,10 +24,10 @@ export interface PageSet {
 }
 
 /** The mechanism that finds dirty pages, as the tracker reports it. */
-export type DirtyTrackingBackend = KernelTracking | 'rehash';
+export type DirtyTrackingBackend = KernelTrackingBackend | 'rehash';
 
 /** The back-ends that need kernel support. */
-export type KernelTracking = 'pagemap-scan' | 'soft-dirty';
+export type KernelTrackingBackend = 'pagemap-scan' | 'soft-dirty';
 
 /** Its work is done on other threads, one call at a time. */
 export interface DirtyTracker {
@@ -42,7 +42,11 @@ export interface DirtyTracker {
    * Starts to track the next slice of the memory, and adds its pages to `into`. A later scan returns
    * these pages only if they were written. A hole that is skipped costs nothing until it is filled.
    */
-  readonly trackNextSlice?: (into: PageSet, holes: Holes, done: Completion<TrackedSlice>) => void;
+  readonly trackNextSlice?: (
+    into: PageSet,
+    holes: HolePolicy,
+    done: Completion<TrackedSlice>,
+  ) => void;
   /**
    * Ends tracking, but leaves it to `close` to lift the write protection. That takes 3 ms for each
    * tracked GiB, and no time once the process is gone.
@@ -52,7 +56,7 @@ export interface DirtyTracker {
 }
 
 /** What to do with the pages that were never touched. Reading one allocates it. */
-export type Holes = 'skip' | 'read';
+export type HolePolicy = 'skip' | 'read';
 
 export interface TrackedSlice {
   readonly skippedPages: number;

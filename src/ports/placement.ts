@@ -71,7 +71,7 @@ export interface HostLimits {
   readonly reserve: boolean;
 }
 
-export const NO_LIMITS: HostLimits = {
+export const NO_HOST_LIMITS: HostLimits = {
   memoryBytes: 0,
   cpus: 0,
   uplinkBytesPerSec: 0,
@@ -220,14 +220,14 @@ export interface HeldMove {
  * Where a link's bandwidth estimate comes from: its forecast, earlier migrations, a configured
  * limit, a rate that the operator told the plan to assume, or nowhere.
  */
-export const RATE_BASES = ['forecast', 'moves', 'limit', 'assumed', 'none'] as const;
+export const RATE_ESTIMATE_SOURCES = ['forecast', 'moves', 'limit', 'assumed', 'none'] as const;
 
 /**
  * Times count from the start of the plan. A time is null if it is unknown: the link's bandwidth is
  * unknown, the migration would not converge, or it is queued behind such a migration.
  */
 export interface MoveEstimate {
-  readonly basis: (typeof RATE_BASES)[number];
+  readonly basis: (typeof RATE_ESTIMATE_SOURCES)[number];
   readonly startMs: number | null;
   readonly endMs: number | null;
   /** The end time if every link runs at the low end of its estimated bandwidth. */

@@ -188,7 +188,7 @@ export interface BulkLink {
    * Sends `bytes` of filler, which the peer discards, to measure the network. Pages wait until the
    * probe is closed. Null while a transfer of pages is open, and over RDMA. Absent if unsupported.
    */
-  probe?(bytes: number): WireProbe | null;
+  probe?(bytes: number): BandwidthProbe | null;
   /**
    * Lets transfers opened from now on skip pages that the receiver has cached: the receiver lists
    * those pages, and a sender whose policy is not `raw` sends only their hashes. Both hosts must
@@ -213,8 +213,8 @@ export interface BulkLink {
    * the errno name from the first socket that rejected a setting; the others are still changed.
    */
   tune(tuning: BulkLinkTuning): string | null;
-  tuning(): BulkTuning;
-  pathFacts(): BulkPathFacts;
+  tuning(): BulkTuningProgress;
+  pathFacts(): BulkPathStats;
   counters(): BulkLinkCounters;
   lanes(): BulkLinkLanes;
   sendPages(options: PageSendOptions, listener: (event: SendEvent) => void): PageSender;
@@ -259,7 +259,7 @@ export type CodecPolicy =
 export type EncodingReason = 'network' | 'mode' | 'convergence' | 'limit';
 
 /** See {@link BulkLink.probe}. */
-export interface WireProbe {
+export interface BandwidthProbe {
   progress(): ProbeProgress;
   close(): void;
 }
@@ -279,7 +279,7 @@ export interface BulkLinkTuning {
 }
 
 /** The progress of the last {@link BulkLink.tune}. */
-export interface BulkTuning {
+export interface BulkTuningProgress {
   readonly chunkBytes: number;
   readonly streams: number;
   /**
@@ -296,7 +296,7 @@ export interface BulkTuning {
 }
 
 /** The kernel's figures for the path to the peer, from up to 8 of the oldest streams. Counters only grow. */
-export interface BulkPathFacts {
+export interface BulkPathStats {
   /** The number of streams sampled. With 0 the other fields mean nothing. */
   readonly streams: number;
   /** The smallest smoothed round trip among the streams, including local queues. */

@@ -139,7 +139,7 @@ export interface FenceDevice {
 }
 
 /** A backing file of a defined VM, as it was on the host that defined the VM. */
-export interface Template {
+export interface BackingFileFingerprint {
   readonly file: string;
   readonly content: FileFingerprint;
 }
@@ -158,7 +158,7 @@ export interface VmPorts {
   readonly checkMounts?: (
     vm: string,
     spec: StoredSpec,
-    templates: readonly Template[],
+    templates: readonly BackingFileFingerprint[],
     done: Completion<void>,
   ) => void;
   /** Names an overlay of `disk`, beside it or the `declared` disks, that has newer writes. Absent if VMs get no snapshots. */
@@ -168,10 +168,10 @@ export interface VmPorts {
     done: Completion<string | null>,
   ) => void;
   /** Fails if this host lacks a file, a network, the user or the CPU of the VM. Starts nothing. */
-  readonly admit?: (
+  readonly checkHostNeeds?: (
     vm: string,
     spec: VmSpec,
-    templates: readonly Template[],
+    templates: readonly BackingFileFingerprint[],
     done: Completion<void>,
   ) => void;
   /**
@@ -182,13 +182,16 @@ export interface VmPorts {
     vm: string,
     spec: VmSpec,
     done: Completion<Guest>,
-    templates?: readonly Template[],
+    templates?: readonly BackingFileFingerprint[],
     onProgress?: OnProgress,
   ) => void;
   /** Reports the progress of a process that is being killed, until the returned function is called. */
   readonly watchExit?: (pid: number, onProgress: OnProgress) => () => void;
   /** Absent if all hosts have the same backing files. */
-  readonly readTemplates?: (spec: VmSpec, done: Completion<readonly Template[]>) => void;
+  readonly fingerprintBackingFiles?: (
+    spec: VmSpec,
+    done: Completion<readonly BackingFileFingerprint[]>,
+  ) => void;
   /**
    * The highest ownership epoch in this host's records of the VM's disk images, or 0 without any.
    * Throws a `DwcpError` if the records are unreadable.

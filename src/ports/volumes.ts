@@ -34,7 +34,7 @@ export interface FoundVolume {
 }
 
 /** Blocks from all over a volume, read past the page cache. A small volume is read in full. */
-export interface Samples {
+export interface VolumeSamples {
   readonly digests: readonly string[];
   /** Stands for the size and all digests. */
   readonly summary: string;
@@ -62,8 +62,8 @@ export interface VolumeHost {
    */
   isUnchanged?(file: string, knownFile: KnownFile, done: Completion<boolean>): void;
   /** Durably adds a new token beside the file. The volume itself is never written. */
-  writeProbe(file: string, purpose: ProbePurpose, done: Completion<string | null>): void;
-  sample(file: string, depth: SampleDepth, done: Completion<Samples | null>): void;
+  writeProbeToken(file: string, purpose: ProbePurpose, done: Completion<string | null>): void;
+  sample(file: string, depth: SampleDepth, done: Completion<VolumeSamples | null>): void;
   /** The disks and backing files of all domains of this host's libvirt, managed or not. */
   domainFiles?(): readonly DomainFile[];
 }
@@ -86,7 +86,7 @@ export interface NamedVolume {
 /** A volume of a migrating VM, as its source sees it. */
 export interface SourceVolume extends NamedVolume {
   /** Null unless the destination may need them to judge a target. */
-  readonly samples: Pick<Samples, 'summary' | 'isBlank'> | null;
+  readonly samples: Pick<VolumeSamples, 'summary' | 'isBlank'> | null;
 }
 
 /** A volume that holds current data of a VM, which may be stopped. */

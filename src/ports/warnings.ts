@@ -4,7 +4,7 @@ export interface MigrationWarnings {
   readonly warnings: readonly string[];
   /** Facts about the VM at its destination, such as its VNC display. */
   readonly notes: readonly string[];
-  /** The destination's answer to the source's `Expectation`s: the terms that it acts on. */
+  /** The destination's answer to the source's `DestinationRequirement`s: the terms that it acts on. */
   readonly honoured: readonly string[];
   /** Only in a dry run that would copy disks. */
   readonly diskSpace?: DiskSpace;
@@ -22,7 +22,7 @@ export interface DiskSpace {
  * Something new that the source asks of the destination. An older release ignores it without a
  * word, so the source must hear that it was honoured.
  */
-export interface Expectation {
+export interface DestinationRequirement {
   readonly term: string;
   /** What the VM would lose, such as `its I/O limits`. */
   readonly what: string;

@@ -5,15 +5,15 @@ import { assert } from '../util/assert.ts';
 export type Transitions<Phase extends string> = Readonly<Record<Phase, readonly Phase[]>>;
 
 export class Phases<Phase extends string> {
-  readonly #machine: string;
+  readonly #machineName: string;
   readonly #transitions: Transitions<Phase>;
   #current: Phase;
 
-  /** `machine` names the state machine in a failed assertion. */
-  constructor(machine: string, transitions: Transitions<Phase>, first: Phase) {
-    this.#machine = machine;
+  /** `machineName` names the state machine in a failed assertion. */
+  constructor(machineName: string, transitions: Transitions<Phase>, initialPhase: Phase) {
+    this.#machineName = machineName;
     this.#transitions = transitions;
-    this.#current = first;
+    this.#current = initialPhase;
   }
 
   get current(): Phase {
@@ -26,7 +26,7 @@ export class Phases<Phase extends string> {
 
   enter(next: Phase): void {
     const isAllowed = this.#transitions[this.#current].includes(next);
-    assert(isAllowed, `${this.#machine} may not go from ${this.#current} to ${next}`);
+    assert(isAllowed, `${this.#machineName} may not go from ${this.#current} to ${next}`);
     this.#current = next;
   }
 }

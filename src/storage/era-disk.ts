@@ -9,7 +9,7 @@ import type { EngineName } from '../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
 
-const DIRECTORY = 'log/';
+const ERA_LOG_DIRECTORY = 'log/';
 
 /**
  * Opens the files of one era (a period with one consensus engine and one log), and removes older
@@ -26,31 +26,31 @@ export function openEraDisk(
 }
 
 function* openLaterEraDisk(disk: Disk, era: number): Steps<Disk> {
-  const files = yield* call<readonly DiskFile[]>((done) => disk.list(DIRECTORY, done));
-  const old = files.filter(
-    ({ name }) => Number.parseInt(name.slice(DIRECTORY.length), 10) < era - 1,
+  const files = yield* call<readonly DiskFile[]>((done) => disk.list(ERA_LOG_DIRECTORY, done));
+  const obsoleteFiles = files.filter(
+    ({ name }) => Number.parseInt(name.slice(ERA_LOG_DIRECTORY.length), 10) < era - 1,
   );
-  yield* callEach(old, ({ name }, done) => disk.remove(name, done));
-  return prefixedDisk(disk, `${DIRECTORY}${era}.`);
+  yield* callEach(obsoleteFiles, ({ name }, done) => disk.remove(name, done));
+  return prefixedDisk(disk, `${ERA_LOG_DIRECTORY}${era}.`);
 }
 
 function prefixedDisk(disk: Disk, prefix: string): Disk {
-  const outer = (name: string): string => prefix + name.replace('/', '.');
-  const inner = ({ name, size }: DiskFile): DiskFile => ({
+  const toStoredName = (name: string): string => prefix + name.replace('/', '.');
+  const toUnprefixedFile = ({ name, size }: DiskFile): DiskFile => ({
     name: name.slice(prefix.length).replace('.', '/'),
     size,
   });
   return {
-    readAt: (name, offset, length, done) => disk.readAt(outer(name), offset, length, done),
-    writeAt: (name, offset, bytes, done) => disk.writeAt(outer(name), offset, bytes, done),
-    truncate: (name, length, done) => disk.truncate(outer(name), length, done),
-    fdatasync: (name, done) => disk.fdatasync(outer(name), done),
-    rename: (from, to, done) => disk.rename(outer(from), outer(to), done),
-    remove: (name, done) => disk.remove(outer(name), done),
+    readAt: (name, offset, length, done) => disk.readAt(toStoredName(name), offset, length, done),
+    writeAt: (name, offset, bytes, done) => disk.writeAt(toStoredName(name), offset, bytes, done),
+    truncate: (name, length, done) => disk.truncate(toStoredName(name), length, done),
+    fdatasync: (name, done) => disk.fdatasync(toStoredName(name), done),
+    rename: (from, to, done) => disk.rename(toStoredName(from), toStoredName(to), done),
+    remove: (name, done) => disk.remove(toStoredName(name), done),
     syncDir: (done) => disk.syncDir(done),
     list: (start, done) =>
-      disk.list(outer(start), (listing) =>
-        done(listing.ok ? succeeded(listing.value.map(inner)) : listing),
+      disk.list(toStoredName(start), (listing) =>
+        done(listing.ok ? succeeded(listing.value.map(toUnprefixedFile)) : listing),
       ),
   };
 }
@@ -60,12 +60,12 @@ function prefixedDisk(disk: Disk, prefix: string): Disk {
  * consensus engine, because the host would start with an empty log and know no VM.
  */
 function openFirstEraDisk(disk: Disk, engine: EngineName, done: Completion<Disk>): void {
-  const other = engine === 'raft' ? 'pbft' : 'raft';
-  disk.list(`${other}/`, (listing) => {
+  const otherEngine = engine === 'raft' ? 'pbft' : 'raft';
+  disk.list(`${otherEngine}/`, (listing) => {
     if (!listing.ok) return done(listing);
     if (listing.value.length === 0) return done(succeeded(disk));
-    const what = `the agent cannot start: this data directory was created for a cluster with consensus "${other}", but the configuration selects the consensus protocol "${engine}"`;
-    const hint = `Set group.consensus to ${other}. To switch a running cluster, use: dwcp group consensus ${engine}`;
+    const what = `the agent cannot start: this data directory was created for a cluster with consensus "${otherEngine}", but the configuration selects the consensus protocol "${engine}"`;
+    const hint = `Set group.consensus to ${otherEngine}. To switch a running cluster, use: dwcp group consensus ${engine}`;
     done(failed(new DwcpError('ERR_DWCP_CONFIG', what, { hint })));
   });
 }

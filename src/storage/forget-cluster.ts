@@ -29,19 +29,19 @@ const FORMER_CLUSTER_DIRECTORY = 'former/';
 export const FORMER_CLUSTER_KEY = 'owner/former-cluster';
 
 export function forgetCluster(disk: Disk, rejoinKey: string, done: Completion<void>): void {
-  runPlainSteps(forget(disk, rejoinKey), done);
+  runPlainSteps(archiveClusterFiles(disk, rejoinKey), done);
 }
 
-function* forget(disk: Disk, rejoinKey: string): Steps<void> {
+function* archiveClusterFiles(disk: Disk, rejoinKey: string): Steps<void> {
   const storage = new DiskStorage(disk);
   yield* call((done) => storage.put(rejoinKey, new TextEncoder().encode('{}'), done));
   // A damaged record may be the very reason for the rejoin.
   const listing = yield* tryCall<readonly StoredRecord[]>((done) =>
     storage.list('owner/cluster', done),
   );
-  const [known] = listing.ok ? listing.value : [];
-  if (known !== undefined)
-    yield* call((done) => storage.put(FORMER_CLUSTER_KEY, known.value, done));
+  const [clusterRecord] = listing.ok ? listing.value : [];
+  if (clusterRecord !== undefined)
+    yield* call((done) => storage.put(FORMER_CLUSTER_KEY, clusterRecord.value, done));
   for (const prefix of CLUSTER_FILE_PREFIXES) {
     for (const { name } of yield* call<readonly DiskFile[]>((done) => disk.list(prefix, done))) {
       if (name === rejoinKey || name === FORMER_CLUSTER_KEY) continue;

@@ -2,7 +2,7 @@
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import type { DiskFile } from '../ports/disk.ts';
-import { codeOf } from './storage-error.ts';
+import { errnoOf } from './storage-error.ts';
 
 export type FsCallback<T> = (error: Error | null, value: T) => void;
 
@@ -10,19 +10,19 @@ export function readFully(
   fd: number,
   offset: number,
   length: number,
-  answer: FsCallback<Uint8Array>,
+  callback: FsCallback<Uint8Array>,
 ): void {
   const bytes = new Uint8Array(length);
   const next = (at: number): void => {
-    if (at === length) return answer(null, bytes);
+    if (at === length) return callback(null, bytes);
     fs.read(fd, bytes, at, length - at, offset + at, (error, count) => {
-      if (error) return answer(error, bytes);
-      if (count === 0) return answer(null, bytes.slice(0, at));
+      if (error) return callback(error, bytes);
+      if (count === 0) return callback(null, bytes.slice(0, at));
       next(at + count);
     });
   };
   if (length > 0) next(0);
-  else process.nextTick(answer, null, bytes);
+  else process.nextTick(callback, null, bytes);
 }
 
 export function writeFully(
@@ -30,20 +30,20 @@ export function writeFully(
   offset: number,
   bytes: Uint8Array,
   from: number,
-  answer: (error: Error | null) => void,
+  callback: (error: Error | null) => void,
 ): void {
   fs.write(fd, bytes, from, bytes.length - from, offset + from, (error, count) => {
-    if (error || from + count >= bytes.length) return answer(error);
-    writeFully(fd, offset, bytes, from + count, answer);
+    if (error || from + count >= bytes.length) return callback(error);
+    writeFully(fd, offset, bytes, from + count, callback);
   });
 }
 
-export function syncDirectory(path: string, answer: (error: Error | null) => void): void {
+export function syncDirectory(path: string, callback: (error: Error | null) => void): void {
   fs.open(path, fs.constants.O_RDONLY, (error, fd) => {
-    if (error) return answer(error);
+    if (error) return callback(error);
     fs.fsync(fd, (failure) => {
       fs.close(fd, () => {});
-      answer(failure);
+      callback(failure);
     });
   });
 }
@@ -51,22 +51,28 @@ export function syncDirectory(path: string, answer: (error: Error | null) => voi
 export function listDirectory(
   root: string,
   directory: string,
-  answer: (error: Error | null, files: readonly DiskFile[], directories: readonly string[]) => void,
+  callback: (
+    error: Error | null,
+    files: readonly DiskFile[],
+    directories: readonly string[],
+  ) => void,
 ): void {
   fs.readdir(join(root, directory), { withFileTypes: true }, (error, entries) => {
-    if (error) return answer(codeOf(error) === 'ENOENT' ? null : error, [], []);
+    if (error) return callback(errnoOf(error) === 'ENOENT' ? null : error, [], []);
     const files: DiskFile[] = [];
     const names = entries.filter((entry) => entry.isFile()).map(({ name }) => name);
     const next = (): void => {
       const name = names.pop();
       if (name === undefined) {
-        const below = entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name);
-        return answer(null, files, below);
+        const subdirectories = entries
+          .filter((entry) => entry.isDirectory())
+          .map((entry) => entry.name);
+        return callback(null, files, subdirectories);
       }
       fs.stat(join(root, directory, name), (failure, stats) => {
-        if (failure && codeOf(failure) !== 'ENOENT') return answer(failure, [], []);
-        const full = directory === '.' ? name : `${directory}/${name}`;
-        if (!failure) files.push({ name: full, size: stats.size });
+        if (failure && errnoOf(failure) !== 'ENOENT') return callback(failure, [], []);
+        const relativePath = directory === '.' ? name : `${directory}/${name}`;
+        if (!failure) files.push({ name: relativePath, size: stats.size });
         next();
       });
     };

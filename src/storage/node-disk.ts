@@ -18,9 +18,10 @@ import {
   syncDirectory,
   writeFully,
 } from './fs-calls.ts';
-import { codeOf, storageError } from './storage-error.ts';
+import { errnoOf, storageError } from './storage-error.ts';
 
-const NAME = /^(?!\.{1,2}(?:\/|$))[A-Za-z0-9._~-]+(?:\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+)?$/u;
+const FILE_NAME_PATTERN =
+  /^(?!\.{1,2}(?:\/|$))[A-Za-z0-9._~-]+(?:\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+)?$/u;
 const OPEN_FILES_MAX = 64;
 /**
  * A read longer than this first checks the file's size, to avoid allocating a large buffer for
@@ -31,7 +32,7 @@ const READ_WITHOUT_STAT_BYTES_MAX = 64 * 1024;
 /** A queued write, with which the next `fdatasync` of the same file may be merged. */
 interface WaitingWrite {
   readonly name: string;
-  sync: Completion<void> | null;
+  mergedSyncDone: Completion<void> | null;
 }
 
 export interface NodeDiskOptions {
@@ -43,7 +44,7 @@ export class NodeDisk implements Disk {
   readonly #root: string;
   readonly #openFilesMax: number;
   /** Open descriptors, least recently used first. */
-  readonly #files = new Map<string, number>();
+  readonly #openDescriptors = new Map<string, number>();
   /** Second descriptors for the same files, opened with `O_DSYNC`. */
   readonly #dsyncDescriptors = new Map<string, number>();
   /** Files that this process has synced since their last change. */
@@ -52,7 +53,7 @@ export class NodeDisk implements Disk {
   readonly #changedDirectories = new Set<string>();
   readonly #queue: ((next: () => void) => void)[] = [];
   /** The last queued operation, if that is a write. */
-  #lastWrite: WaitingWrite | null = null;
+  #mergeableWrite: WaitingWrite | null = null;
   #isBusy = false;
   #isClosed = false;
 
@@ -65,7 +66,7 @@ export class NodeDisk implements Disk {
   readAt(name: string, offset: number, length: number, done: Completion<Uint8Array>): void {
     this.#enqueue<Uint8Array>(name, done, (answer) => {
       this.#withFile(name, fs.constants.O_RDWR, (error, fd) => {
-        if (error !== null && codeOf(error) === 'ENOENT') return answer(null, new Uint8Array());
+        if (error !== null && errnoOf(error) === 'ENOENT') return answer(null, new Uint8Array());
         if (error !== null) return answer(error, new Uint8Array());
         if (length <= READ_WITHOUT_STAT_BYTES_MAX) return readFully(fd, offset, length, answer);
         fs.fstat(fd, (failure, stats) => {
@@ -77,27 +78,27 @@ export class NodeDisk implements Disk {
   }
 
   writeAt(name: string, offset: number, bytes: Uint8Array, done: Completion<void>): void {
-    const waiting: WaitingWrite = { name, sync: null };
+    const queuedWrite: WaitingWrite = { name, mergedSyncDone: null };
     const finish: Completion<void> = (outcome) => {
       done(outcome);
-      waiting.sync?.(outcome);
+      queuedWrite.mergedSyncDone?.(outcome);
     };
     this.#enqueue<void>(name, finish, (answer) => {
-      if (this.#lastWrite === waiting) this.#lastWrite = null;
-      if (waiting.sync === null) return this.#write(name, offset, bytes, answer);
+      if (this.#mergeableWrite === queuedWrite) this.#mergeableWrite = null;
+      if (queuedWrite.mergedSyncDone === null) return this.#write(name, offset, bytes, answer);
       if (this.#syncedFiles.has(name)) return this.#writeDurably(name, offset, bytes, answer);
       this.#write(name, offset, bytes, (error) => {
         if (error !== null) return answer(error);
         this.#sync(name, answer);
       });
     });
-    this.#lastWrite = waiting;
+    this.#mergeableWrite = queuedWrite;
   }
 
   truncate(name: string, length: number, done: Completion<void>): void {
     this.#enqueue<void>(name, done, (answer) => {
       // Every record begins as a new, empty file. This makes it in one trip instead of three.
-      if (length === 0 && !this.#files.has(name)) {
+      if (length === 0 && !this.#openDescriptors.has(name)) {
         this.#syncedFiles.delete(name);
         return this.#create(name, fs.constants.O_TRUNC, (error) => answer(error));
       }
@@ -110,26 +111,26 @@ export class NodeDisk implements Disk {
   }
 
   fdatasync(name: string, done: Completion<void>): void {
-    const write = this.#lastWrite;
+    const write = this.#mergeableWrite;
     if (write?.name === name) {
-      write.sync = done;
-      this.#lastWrite = null;
+      write.mergedSyncDone = done;
+      this.#mergeableWrite = null;
     } else this.#enqueue<void>(name, done, (answer) => this.#sync(name, answer));
   }
 
   rename(from: string, to: string, done: Completion<void>): void {
-    assertName(from);
+    assertValidFileName(from);
     this.#enqueue<void>(to, done, (answer) => {
       const rename = (then: FsCallback<void>): void =>
         fs.rename(this.#path(from), this.#path(to), then as fs.NoParamCallback);
       this.#withParentDirectory(to, rename, (error) => {
         if (error !== null) return answer(error);
         this.#changedDirectories.add(dirname(from)).add(dirname(to));
-        const fd = this.#files.get(from);
-        this.#files.delete(from);
+        const fd = this.#openDescriptors.get(from);
+        this.#openDescriptors.delete(from);
         this.#forget(from, () => {
           this.#forget(to, () => {
-            if (fd !== undefined) this.#files.set(to, fd);
+            if (fd !== undefined) this.#openDescriptors.set(to, fd);
             answer(null);
           });
         });
@@ -141,7 +142,7 @@ export class NodeDisk implements Disk {
     this.#enqueue<void>(name, done, (answer) => {
       this.#forget(name, () => {
         fs.unlink(this.#path(name), (error) => {
-          if (error !== null && codeOf(error) !== 'ENOENT') return answer(error);
+          if (error !== null && errnoOf(error) !== 'ENOENT') return answer(error);
           if (error === null) this.#changedDirectories.add(dirname(name));
           answer(null);
         });
@@ -173,13 +174,13 @@ export class NodeDisk implements Disk {
       const next = (): void => {
         const at = directories.shift();
         if (at === undefined) return answer(null, found.sort(byName));
-        listDirectory(this.#root, at, (error, files, below) => {
+        listDirectory(this.#root, at, (error, files, subdirectories) => {
           if (error !== null) return answer(error, []);
           for (const file of files) if (file.name.startsWith(prefix)) found.push(file);
           // Have the next `syncDir` sync this directory, because an earlier process may have
           // created these files and been killed before it synced the directory.
           if (files.length > 0) this.#changedDirectories.add(at);
-          if (at === '.') directories.push(...below);
+          if (at === '.') directories.push(...subdirectories);
           next();
         });
       };
@@ -192,7 +193,10 @@ export class NodeDisk implements Disk {
     this.#enqueue<void>(null, done, (answer) => {
       this.#isClosed = true;
       const next = (): void => {
-        const [name] = this.#files.size > 0 ? this.#files.keys() : this.#dsyncDescriptors.keys();
+        const [name] =
+          this.#openDescriptors.size > 0
+            ? this.#openDescriptors.keys()
+            : this.#dsyncDescriptors.keys();
         if (name === undefined) return answer(null);
         this.#forget(name, next);
       };
@@ -221,7 +225,7 @@ export class NodeDisk implements Disk {
 
   #sync(name: string, answer: (error: Error | null) => void): void {
     this.#withFile(name, fs.constants.O_RDWR, (error, fd) => {
-      if (error !== null) return answer(codeOf(error) === 'ENOENT' ? null : error);
+      if (error !== null) return answer(errnoOf(error) === 'ENOENT' ? null : error);
       this.#syncedFiles.delete(name);
       fs.fdatasync(fd, (failure) => {
         if (failure === null) this.#syncedFiles.add(name);
@@ -240,8 +244,8 @@ export class NodeDisk implements Disk {
       if (error !== null) this.#syncedFiles.delete(name);
       answer(error);
     };
-    const known = this.#dsyncDescriptors.get(name);
-    if (known !== undefined) return writeFully(known, offset, bytes, 0, finish);
+    const cachedFd = this.#dsyncDescriptors.get(name);
+    if (cachedFd !== undefined) return writeFully(cachedFd, offset, bytes, 0, finish);
     fs.open(this.#path(name), fs.constants.O_RDWR | fs.constants.O_DSYNC, (error, fd) => {
       if (error) return finish(error);
       this.#dsyncDescriptors.set(name, fd);
@@ -250,8 +254,8 @@ export class NodeDisk implements Disk {
   }
 
   #openForWrite(name: string, answer: FsCallback<number>): void {
-    this.#withFile(name, fs.constants.O_RDWR, (missing, found) => {
-      if (missing === null || codeOf(missing) !== 'ENOENT') return answer(missing, found);
+    this.#withFile(name, fs.constants.O_RDWR, (firstError, found) => {
+      if (firstError === null || errnoOf(firstError) !== 'ENOENT') return answer(firstError, found);
       this.#create(name, 0, answer);
     });
   }
@@ -266,33 +270,36 @@ export class NodeDisk implements Disk {
   }
 
   #touchDescriptor(name: string): number | null {
-    const fd = this.#files.get(name);
+    const fd = this.#openDescriptors.get(name);
     if (fd === undefined) return null;
-    this.#files.delete(name);
-    this.#files.set(name, fd);
+    this.#openDescriptors.delete(name);
+    this.#openDescriptors.set(name, fd);
     return fd;
   }
 
   #withFile(name: string, flags: number, answer: FsCallback<number>): void {
-    const known = this.#touchDescriptor(name);
-    if (known !== null) return answer(null, known);
+    const cachedFd = this.#touchDescriptor(name);
+    if (cachedFd !== null) return answer(null, cachedFd);
     fs.open(this.#path(name), flags, 0o600, (error, fd) => {
       if (error) return answer(error, -1);
-      this.#files.set(name, fd);
+      this.#openDescriptors.set(name, fd);
       answer(null, fd);
     });
   }
 
   #trim(then: () => void): void {
-    const isFull = this.#files.size + this.#dsyncDescriptors.size > this.#openFilesMax;
-    const [oldest] = this.#files.size > 0 ? this.#files.keys() : this.#dsyncDescriptors.keys();
+    const isFull = this.#openDescriptors.size + this.#dsyncDescriptors.size > this.#openFilesMax;
+    const [oldest] =
+      this.#openDescriptors.size > 0 ? this.#openDescriptors.keys() : this.#dsyncDescriptors.keys();
     if (oldest === undefined || !isFull) return then();
     this.#forget(oldest, () => this.#trim(then));
   }
 
   #forget(name: string, then: () => void): void {
     this.#syncedFiles.delete(name);
-    const descriptors = this.#files.has(name) ? this.#files : this.#dsyncDescriptors;
+    const descriptors = this.#openDescriptors.has(name)
+      ? this.#openDescriptors
+      : this.#dsyncDescriptors;
     const fd = descriptors.get(name);
     if (fd === undefined) return then();
     descriptors.delete(name);
@@ -307,8 +314,8 @@ export class NodeDisk implements Disk {
     answer: FsCallback<T>,
   ): void {
     const directory = dirname(name);
-    work((missing, value) => {
-      if (missing === null || codeOf(missing) !== 'ENOENT') return answer(missing, value);
+    work((firstError, value) => {
+      if (firstError === null || errnoOf(firstError) !== 'ENOENT') return answer(firstError, value);
       fs.mkdir(
         join(this.#root, directory),
         { recursive: true, mode: 0o700 },
@@ -326,8 +333,8 @@ export class NodeDisk implements Disk {
     done: Completion<T>,
     work: (answer: (error: Error | null, ...value: T extends void ? [] : [T]) => void) => void,
   ): void {
-    if (name !== null) assertName(name);
-    this.#lastWrite = null;
+    if (name !== null) assertValidFileName(name);
+    this.#mergeableWrite = null;
     this.#queue.push((next) => {
       if (this.#isClosed) {
         done(
@@ -346,18 +353,18 @@ export class NodeDisk implements Disk {
     });
     if (this.#isBusy) return;
     this.#isBusy = true;
-    process.nextTick(this.#run);
+    process.nextTick(this.#runNextOperation);
   }
 
-  readonly #run = (): void => {
+  readonly #runNextOperation = (): void => {
     const work = this.#queue.shift();
     if (work === undefined) this.#isBusy = false;
-    else work(this.#run);
+    else work(this.#runNextOperation);
   };
 }
 
-function assertName(name: string): void {
-  assert(NAME.test(name), `"${name}" is not the name of a file of a disk`);
+function assertValidFileName(name: string): void {
+  assert(FILE_NAME_PATTERN.test(name), `"${name}" is not the name of a file of a disk`);
 }
 
 function byName(a: DiskFile, b: DiskFile): number {

@@ -32,18 +32,18 @@ export function encodeRecord(key: string, value: Uint8Array): Uint8Array {
 
 export function decodeRecord(key: string, file: Uint8Array): Uint8Array {
   const end = file.subarray(0, HEADER_BYTES_MAX).indexOf(0x0a);
-  const [magic, sum, length, ...keyParts] = new TextDecoder()
+  const [magic, storedCrc, length, ...keyParts] = new TextDecoder()
     .decode(file.subarray(0, Math.max(end, 0)))
     .split(' ');
   const value = file.subarray(end + 1);
   const crc = crc32(value, crc32(new TextEncoder().encode(key)));
-  const isGood =
+  const isIntact =
     end > 0 &&
     magic === MAGIC &&
-    sum === crc.toString(16).padStart(8, '0') &&
+    storedCrc === crc.toString(16).padStart(8, '0') &&
     length === String(value.length) &&
     keyParts.join(' ') === key;
-  if (!isGood) {
+  if (!isIntact) {
     throw new DwcpError(
       'ERR_DWCP_CORRUPT',
       `a file in the data directory fails its integrity check: the agent's saved state "${key}" is damaged`,

@@ -11,7 +11,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts
 import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
 import { decodeRecord, encodeRecord } from './record-format.ts';
 
-const KEY = /^[a-z0-9-]+\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+$/u;
+const RECORD_KEY_PATTERN = /^[a-z0-9-]+\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+$/u;
 const TEMPORARY_SUFFIX = '.tmp~';
 
 export class DiskStorage implements Storage {
@@ -30,11 +30,11 @@ export class DiskStorage implements Storage {
   }
 
   put(key: string, value: Uint8Array, done: Completion<void>): void {
-    this.#run(this.#put(fileOf(checkedKey(key)), encodeRecord(key, value)), done);
+    this.#run(this.#put(fileNameOfKey(checkedKey(key)), encodeRecord(key, value)), done);
   }
 
   remove(key: string, done: Completion<void>): void {
-    this.#run(this.#remove(fileOf(checkedKey(key))), done);
+    this.#run(this.#remove(fileNameOfKey(checkedKey(key))), done);
   }
 
   list(prefix: string, done: Completion<readonly StoredRecord[]>): void {
@@ -74,7 +74,7 @@ export class DiskStorage implements Storage {
     const records: StoredRecord[] = [];
     for (const { name, size } of files.filter((file) => !isTemporaryRecord(file.name))) {
       const bytes = yield* call<Uint8Array>((done) => this.#disk.readAt(name, 0, size, done));
-      const key = keyOf(name);
+      const key = keyOfFileName(name);
       records.push({ key, value: decodeRecord(key, bytes) });
     }
     return records;
@@ -129,15 +129,15 @@ function isTemporaryRecord(name: string): boolean {
  * The file name for a record's key. A key that ends like a temporary file gets one more "~", so
  * that the startup cleanup does not delete the record.
  */
-function fileOf(key: string): string {
+function fileNameOfKey(key: string): string {
   return /\.tmp~+$/.test(key) ? `${key}~` : key;
 }
 
-function keyOf(name: string): string {
+function keyOfFileName(name: string): string {
   return /\.tmp~{2,}$/.test(name) ? name.slice(0, -1) : name;
 }
 
 function checkedKey(key: string): string {
-  assert(KEY.test(key), `not a record key: "${key}"`);
+  assert(RECORD_KEY_PATTERN.test(key), `not a record key: "${key}"`);
   return key;
 }

@@ -10,7 +10,7 @@ const MAX_DELAY_MS = 2 ** 31 - 1;
  * during a suspend.
  */
 export function systemClock(): Clock {
-  // Counts from the start of the process, like `untilBeatMs`.
+  // Counts from the start of the process, like `untilAlignedTickMs`.
   const originNs = process.hrtime.bigint() - BigInt(Math.round(performance.now() * 1e6));
   const nowUs = clockIncludingSuspend({
     awakeUs: () => Number((process.hrtime.bigint() - originNs) / 1000n),

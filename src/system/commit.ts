@@ -1,6 +1,6 @@
 /** Finds the git commit that this code was built from. */
 import { execFileSync } from 'node:child_process';
-import { checkout } from './checkout.ts';
+import { checkout } from '../util/checkout.ts';
 
 /**
  * The commit hash recorded in benchmark results and replay files. It ends in `-dirty` with local

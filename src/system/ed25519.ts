@@ -24,7 +24,7 @@ export function rawPublicKey(key: KeyObject): Uint8Array {
   return new Uint8Array(spki.subarray(SPKI_PREFIX.length));
 }
 
-export function ed25519({ privateKey, publicKeys }: GroupKeys): Signatures {
+export function createEd25519Signatures({ privateKey, publicKeys }: GroupKeys): Signatures {
   const keys = publicKeys.map(publicKeyOf);
   return {
     sign: (statement, done) => {
@@ -55,7 +55,10 @@ export function ed25519({ privateKey, publicKeys }: GroupKeys): Signatures {
         };
         const key = keys[member - 1];
         if (key === undefined) setImmediate(answer, false);
-        else verify(null, statement, key, signature, (error, is) => answer(error === null && is));
+        else
+          verify(null, statement, key, signature, (error, matches) =>
+            answer(error === null && matches),
+          );
       }
     },
   };

@@ -6,55 +6,66 @@ import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts
 /** Kills a program that still runs, which then counts as failed. */
 type Kill = () => void;
 
-interface Program {
+interface ProgramInvocation {
   readonly argv: readonly string[];
   readonly input?: string;
   /** Texts that must not reach a log, even if the program prints them. */
   readonly secrets?: readonly string[];
   /** The exit status that means success. */
-  readonly status: number;
+  readonly successExitCode: number;
 }
 
-const OUTPUT_MAX = 65_536;
+const STDERR_LENGTH_MAX = 65_536;
 const ERROR_TEXT_LENGTH_MAX = 500;
 /** What a fence agent's `status` exits with if the host is off. */
-const STATUS_OFF = 2;
-const SECRET_OPTION = /pass|secret|token|key|community|kg/i;
+const HOST_OFF_EXIT_CODE = 2;
+const SECRET_OPTION_PATTERN = /pass|secret|token|key|community|kg/i;
 /**
  * Kills a process group if its own input ends early, as it does when the agent dies. A program that
  * outlived its agent could power a healthy host off much later.
  */
-const GUARD = 'read group && ! read ended && kill -s KILL -- "-$group"';
+const ORPHAN_KILLER_SCRIPT = 'read group && ! read ended && kill -s KILL -- "-$group"';
 
 export function runFencingCommand(
   command: readonly string[],
   host: string,
   done: Completion<void>,
 ): Kill {
-  return run({ argv: command.map((arg) => arg.replaceAll('@HOST@', host)), status: 0 }, done);
+  return runProgram(
+    { argv: command.map((arg) => arg.replaceAll('@HOST@', host)), successExitCode: 0 },
+    done,
+  );
 }
 
 /** Succeeds only if the device then also reports the host as off. */
 export function powerOff(device: FenceDevice, done: Completion<void>): Kill {
-  const confirmed: Completion<void> = (status) =>
+  const onStatusChecked: Completion<void> = (status) =>
     done(status.ok ? status : failure(`the host is not confirmed off: ${status.error.message}`));
-  let kill = run(agentCall(device, 'off', 0), (off) => {
-    if (off.ok) kill = run(agentCall(device, 'status', STATUS_OFF), confirmed);
+  let kill = runProgram(fenceAgentInvocation(device, 'off', 0), (off) => {
+    if (off.ok)
+      kill = runProgram(
+        fenceAgentInvocation(device, 'status', HOST_OFF_EXIT_CODE),
+        onStatusChecked,
+      );
     else done(off);
   });
   return () => kill();
 }
 
 export function monitorDevice(device: FenceDevice, done: Completion<void>): Kill {
-  return run(agentCall(device, 'monitor', 0), done);
+  return runProgram(fenceAgentInvocation(device, 'monitor', 0), done);
 }
 
 /** A `JSON.stringify` replacer for a configuration, which hides the passwords of fence agents. */
 export function hideSecrets(this: object, name: string, value: unknown): unknown {
-  return 'agent' in this && SECRET_OPTION.test(name) ? '***' : value;
+  return 'agent' in this && SECRET_OPTION_PATTERN.test(name) ? '***' : value;
 }
 
-function agentCall({ agent, ...options }: FenceDevice, action: string, status: number): Program {
+function fenceAgentInvocation(
+  { agent, ...options }: FenceDevice,
+  action: string,
+  status: number,
+): ProgramInvocation {
   const pairs = Object.entries({ ...options, action });
   const line = (name: string, value: unknown): string =>
     `${name}=${typeof value === 'boolean' ? Number(value) : value}\n`;
@@ -62,13 +73,16 @@ function agentCall({ agent, ...options }: FenceDevice, action: string, status: n
     argv: [agent],
     input: pairs.map(([name, value]) => line(name, value)).join(''),
     secrets: pairs.flatMap(([name, value]) =>
-      SECRET_OPTION.test(name) && value !== '' ? String(value) : [],
+      SECRET_OPTION_PATTERN.test(name) && value !== '' ? String(value) : [],
     ),
-    status,
+    successExitCode: status,
   };
 }
 
-function run({ argv, input = '', secrets = [], status }: Program, done: Completion<void>): Kill {
+function runProgram(
+  { argv, input = '', secrets = [], successExitCode }: ProgramInvocation,
+  done: Completion<void>,
+): Kill {
   const [program = '', ...args] = argv;
   let output = '';
   let hasEnded = false;
@@ -78,8 +92,8 @@ function run({ argv, input = '', secrets = [], status }: Program, done: Completi
     if (hasEnded) return;
     hasEnded = true;
     dismissGuard();
-    const complaint = secrets.reduce((text, secret) => text.replaceAll(secret, '***'), output);
-    const what = [problem, complaint.trim().slice(-ERROR_TEXT_LENGTH_MAX)]
+    const redactedStderr = secrets.reduce((text, secret) => text.replaceAll(secret, '***'), output);
+    const what = [problem, redactedStderr.trim().slice(-ERROR_TEXT_LENGTH_MAX)]
       .filter(Boolean)
       .join(': ');
     queueMicrotask(() => done(problem === null ? succeeded(undefined) : failure(what)));
@@ -93,7 +107,7 @@ function run({ argv, input = '', secrets = [], status }: Program, done: Completi
     end(problem);
   };
   try {
-    const guard = spawn('/bin/sh', ['-c', GUARD], {
+    const guard = spawn('/bin/sh', ['-c', ORPHAN_KILLER_SCRIPT], {
       stdio: ['pipe', 'ignore', 'ignore'],
       detached: true,
     });
@@ -106,11 +120,11 @@ function run({ argv, input = '', secrets = [], status }: Program, done: Completi
     if (pid !== undefined) guard.stdin.write(`${pid}\n`);
     child.once('error', ({ message }) => end(message));
     child.once('close', (code, killedBy) =>
-      end(code === status ? null : `${program} ended with ${killedBy ?? code}`),
+      end(code === successExitCode ? null : `${program} ended with ${killedBy ?? code}`),
     );
     child.stdin.on('error', () => {}).end(input);
     child.stderr.setEncoding('utf8').on('data', (text: string) => {
-      output = (output + text).slice(-OUTPUT_MAX);
+      output = (output + text).slice(-STDERR_LENGTH_MAX);
     });
   } catch (error) {
     kill(`${program} did not start: ${error instanceof Error ? error.message : error}`);

@@ -10,14 +10,14 @@ import type { Solution } from '../ports/solver.ts';
  * How long past its time limit the solver may run before it counts as hung. Loading HiGHS takes
  * time, and it checks its own limit only occasionally.
  */
-const GRACE_SECONDS = 15;
+const SOLVER_GRACE_SECONDS = 15;
 
 /** Resolves with null where no solution was found within `seconds`, and rejects when the worker fails or hangs. */
 export async function solveWithHighs(model: string, seconds: number): Promise<Solution | null> {
   const file = new URL('./highs-worker.js', import.meta.url);
   const worker = new Worker(file, { workerData: { model, seconds }, execArgv: [] });
   try {
-    const signal = AbortSignal.timeout((seconds + GRACE_SECONDS) * 1000);
+    const signal = AbortSignal.timeout((seconds + SOLVER_GRACE_SECONDS) * 1000);
     const [solution] = await once(worker, 'message', { signal });
     return solution;
   } finally {

@@ -12,7 +12,7 @@ const FREE_MEMORY_CACHE_MS = 10_000;
  * Returns a function that reads the host's current figures. Versions are read only once, because an
  * upgrade replaces the package's files while the old agent still runs.
  */
-export function hostFigures(freeMemoryBytes: () => number): () => HostFigures {
+export function createHostFiguresReader(freeMemoryBytes: () => number): () => HostFigures {
   const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };
   const versions = { dwcp: version, node: process.versions.node, kernel: release() };

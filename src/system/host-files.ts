@@ -5,15 +5,15 @@ export interface HostFiles {
   /** Returns the file's trimmed text, or null if the file is missing or unreadable. */
   readText(path: string): string | null;
   /** The entries of a directory. Empty if the directory is missing. */
-  names(path: string): readonly string[];
+  listDirectory(path: string): readonly string[];
 }
 
 export const HOST_FILES: HostFiles = {
-  readText: (path) => orNull(() => readFileSync(path, 'utf8').trim()),
-  names: (path) => orNull(() => readdirSync(path)) ?? [],
+  readText: (path) => nullOnError(() => readFileSync(path, 'utf8').trim()),
+  listDirectory: (path) => nullOnError(() => readdirSync(path)) ?? [],
 };
 
-export function orNull<T>(work: () => T): T | null {
+export function nullOnError<T>(work: () => T): T | null {
   try {
     return work();
   } catch {

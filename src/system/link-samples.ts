@@ -6,7 +6,7 @@
 import { appendFile, mkdirSync, readFileSync, renameSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 
-export interface LinkSamples {
+export interface LinkBandwidthSamples {
   /** The recent bandwidth samples of the link to `peer`, in bytes per second, oldest first. */
   read(peer: string): readonly number[];
   add(peer: string, seconds: number, bytesPerSec: number): void;
@@ -17,17 +17,17 @@ const BYTES_PER_MEGABIT = 125_000;
  * The size at which a peer's sample file is rotated. The current and the previous file together
  * hold half a year of samples from a link that is always saturated.
  */
-const FILE_BYTES_MAX = 50 * 2 ** 20;
+const ROTATE_AT_BYTES = 50 * 2 ** 20;
 /** How many bytes at the end of a sample file are used: enough for an hour of samples. */
-const READ_BYTES_MAX = 40_000;
+const TAIL_BYTES_MAX = 40_000;
 
 /** File errors are ignored, because losing samples is no reason to stop the agent. */
-export function linkSamples(directory: string): LinkSamples {
+export function linkSamples(directory: string): LinkBandwidthSamples {
   return {
     read: (peer) => {
       try {
         const text = readFileSync(join(directory, `${peer}-1.txt`), 'latin1').slice(
-          -READ_BYTES_MAX,
+          -TAIL_BYTES_MAX,
         );
         const rates = text
           .trim()
@@ -42,7 +42,7 @@ export function linkSamples(directory: string): LinkSamples {
       const path = join(directory, `${peer}-1.txt`);
       try {
         mkdirSync(directory, { recursive: true });
-        if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) > FILE_BYTES_MAX) {
+        if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) > ROTATE_AT_BYTES) {
           renameSync(path, join(directory, `${peer}-2.txt`));
         }
       } catch {

@@ -10,14 +10,14 @@ const UNIT_DIRECTORIES = [
 ];
 
 /** The table is read for every look at a disk, and seldom changes. */
-let lastMounts = { table: null as string | null, rows: rowsOf(null) };
+let cachedMountTable = { table: null as string | null, rows: parseMountTable(null) };
 
 /** The mount points of /etc/fstab and of the administrator's mount units. */
 export function configuredMounts(host: HostFiles): readonly string[] {
-  const inFstab = rowsOf(host.readText('/etc/fstab')).map(([, point = '']) => point);
+  const inFstab = parseMountTable(host.readText('/etc/fstab')).map(([, point = '']) => point);
   const inUnits = UNIT_DIRECTORIES.flatMap((directory) =>
     host
-      .names(directory)
+      .listDirectory(directory)
       .filter((name) => name.endsWith('.mount'))
       .map((name) => /^\s*Where\s*=(.*)$/m.exec(host.readText(`${directory}/${name}`) ?? ''))
       .map((where) => where?.[1]?.trim() ?? ''),
@@ -27,24 +27,24 @@ export function configuredMounts(host: HostFiles): readonly string[] {
 }
 
 /** The type of the topmost file system at each mount point. An idle automount has `autofs`. */
-export function mountedTypes(host: HostFiles): ReadonlyMap<string, string> {
-  const rows = rowsOf(host.readText('/proc/self/mounts'));
+export function fileSystemTypesByMount(host: HostFiles): ReadonlyMap<string, string> {
+  const rows = parseMountTable(host.readText('/proc/self/mounts'));
   return new Map(rows.map(([, point = '', type = '']) => [point, type]));
 }
 
 /** The device or server that is mounted above `file`. Empty for the root file system. */
 export function mountSourceOf(host: HostFiles, file: string): string {
   const table = host.readText('/proc/self/mounts');
-  if (table !== lastMounts.table) lastMounts = { table, rows: rowsOf(table) };
-  return lastMounts.rows.findLast(([, point]) => file.startsWith(`${point}/`))?.[0] ?? '';
+  if (table !== cachedMountTable.table) cachedMountTable = { table, rows: parseMountTable(table) };
+  return cachedMountTable.rows.findLast(([, point]) => file.startsWith(`${point}/`))?.[0] ?? '';
 }
 
 /** Both tables are in the format of fstab(5), which writes a blank as `\040`. */
-function rowsOf(table: string | null): readonly (readonly string[])[] {
-  const decoded = (field: string): string =>
+function parseMountTable(table: string | null): readonly (readonly string[])[] {
+  const unescapeField = (field: string): string =>
     field.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
   const lines = (table ?? '').split('\n').map((line) => line.trim());
   return lines
     .filter((line) => !line.startsWith('#'))
-    .map((line) => line.split(/\s+/).map(decoded));
+    .map((line) => line.split(/\s+/).map(unescapeField));
 }

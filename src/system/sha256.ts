@@ -1,20 +1,21 @@
 import { createHash } from 'node:crypto';
 
 /** About a millisecond of hashing and copying. */
-const SLICE_BYTES = 2 ** 19;
+const HASH_SLICE_BYTES = 2 ** 19;
 
 /** The SHA-256 hash of `data`, in lower-case hex. It is a `SnapshotDigest`. */
-export const sha256Hex: ((data: Uint8Array) => string) & { readonly inSlices: typeof inSlices } =
-  Object.assign((data: Uint8Array) => createHash('sha256').update(data).digest('hex'), {
-    inSlices,
-  });
+export const sha256Hex: ((data: Uint8Array) => string) & {
+  readonly hashIncrementally: typeof inSlices;
+} = Object.assign((data: Uint8Array) => createHash('sha256').update(data).digest('hex'), {
+  hashIncrementally: inSlices,
+});
 
 function inSlices(
   parts: readonly Uint8Array[],
-  into: Uint8Array | null,
+  copyTarget: Uint8Array | null,
   done: (digest: string) => void,
 ): void {
-  const work = hashSteps(parts, into);
+  const work = hashSteps(parts, copyTarget);
   const next = (): void => {
     const step = work.next();
     if (step.done) done(step.value);
@@ -25,18 +26,18 @@ function inSlices(
 
 function* hashSteps(
   parts: readonly Uint8Array[],
-  into: Uint8Array | null,
+  copyTarget: Uint8Array | null,
 ): Generator<void, string> {
   const hash = createHash('sha256');
-  let [doneBytes, pausedAt] = [0, 0];
+  let [hashedBytes, bytesAtLastYield] = [0, 0];
   for (const part of parts) {
-    for (let at = 0; at < part.length; at += SLICE_BYTES) {
-      const slice = part.subarray(at, at + SLICE_BYTES);
+    for (let at = 0; at < part.length; at += HASH_SLICE_BYTES) {
+      const slice = part.subarray(at, at + HASH_SLICE_BYTES);
       hash.update(slice);
-      into?.set(slice, doneBytes);
-      doneBytes += slice.length;
-      if (doneBytes - pausedAt < SLICE_BYTES) continue;
-      pausedAt = doneBytes;
+      copyTarget?.set(slice, hashedBytes);
+      hashedBytes += slice.length;
+      if (hashedBytes - bytesAtLastYield < HASH_SLICE_BYTES) continue;
+      bytesAtLastYield = hashedBytes;
       yield;
     }
   }

@@ -17,7 +17,7 @@ export interface KernelClocks {
  * A smaller difference between the clocks is put down to their resolution, and not to a suspend of
  * the host, which always takes longer.
  */
-const NOISE_US = 50_000;
+const CLOCK_NOISE_US = 50_000;
 
 /**
  * Returns a clock in microseconds from the origin of `awakeUs`. A jump of the wall clock is not
@@ -31,17 +31,17 @@ export function clockIncludingSuspend({
   // Read the monotonic clock before the boot clock. If the process is preempted in between, the
   // time spent suspended is then underestimated, never overestimated.
   const startUs = awakeUs();
-  const bootLeadUs = sinceBootUs() - startUs;
-  let wallLeadUs = wallUs() - startUs;
-  let sleptUs = 0;
+  const bootClockOffsetUs = sinceBootUs() - startUs;
+  let wallClockOffsetUs = wallUs() - startUs;
+  let suspendedUs = 0;
   return () => {
     const nowUs = awakeUs();
-    const leadUs = wallUs() - nowUs;
-    if (Math.abs(leadUs - wallLeadUs) > NOISE_US) {
-      wallLeadUs = leadUs;
-      const missedUs = sinceBootUs() - awakeUs() - bootLeadUs;
-      if (missedUs > sleptUs + NOISE_US) sleptUs = missedUs;
+    const currentWallOffsetUs = wallUs() - nowUs;
+    if (Math.abs(currentWallOffsetUs - wallClockOffsetUs) > CLOCK_NOISE_US) {
+      wallClockOffsetUs = currentWallOffsetUs;
+      const missedUs = sinceBootUs() - awakeUs() - bootClockOffsetUs;
+      if (missedUs > suspendedUs + CLOCK_NOISE_US) suspendedUs = missedUs;
     }
-    return nowUs + sleptUs;
+    return nowUs + suspendedUs;
   };
 }

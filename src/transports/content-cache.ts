@@ -6,9 +6,9 @@ import { DwcpError } from '../util/errors.ts';
 
 const SECRET_BYTES_MIN = 32;
 const SECRET_BYTES_MAX = 4096;
-const MAX_BYTES_MIN = 2 ** 20;
+const CACHE_BYTES_MIN = 2 ** 20;
 
-const HINTS: Readonly<Record<string, string>> = {
+const HINT_BY_ERRNO: Readonly<Record<string, string>> = {
   ENOTUNIQ: 'Give each agent a cache.dir of its own.',
   EMEDIUMTYPE:
     'Another version of dwcp wrote this cache: choose another cache.dir, or remove this one.',
@@ -18,7 +18,7 @@ const HINTS: Readonly<Record<string, string>> = {
 
 export function openContentCache(options: ContentCacheOptions): NativeContentCache {
   const { dir, maxBytes } = options;
-  if (!Number.isSafeInteger(maxBytes) || maxBytes < MAX_BYTES_MIN) {
+  if (!Number.isSafeInteger(maxBytes) || maxBytes < CACHE_BYTES_MIN) {
     throw new DwcpError('ERR_DWCP_CONFIG', `a content cache of ${maxBytes} bytes is too small`, {
       hint: 'Set cache.maxBytes to at least 1MiB.',
     });
@@ -29,7 +29,7 @@ export function openContentCache(options: ContentCacheOptions): NativeContentCac
   } catch (cause) {
     const { message, errno } = cause as Error & { readonly errno?: string };
     throw new DwcpError('ERR_DWCP_STORAGE', message, {
-      hint: HINTS[errno ?? ''] ?? 'Choose a cache.dir that this user may write.',
+      hint: HINT_BY_ERRNO[errno ?? ''] ?? 'Choose a cache.dir that this user may write.',
       ...(errno === undefined ? {} : { errno }),
       cause,
     });

@@ -5,17 +5,17 @@ import type { DedicatedConnection } from '../ports/transport.ts';
 
 export function dedicatedSocket(fd: number): DedicatedConnection {
   let isOpen = true;
-  let last = sockets.socketCounters(fd);
+  let lastCounters = sockets.socketCounters(fd);
   return {
     fd: () => (isOpen ? fd : -1),
     counters: () => {
-      if (isOpen) last = sockets.socketCounters(fd);
-      return last;
+      if (isOpen) lastCounters = sockets.socketCounters(fd);
+      return lastCounters;
     },
     close: () => {
       if (!isOpen) return;
       isOpen = false;
-      last = sockets.socketCounters(fd);
+      lastCounters = sockets.socketCounters(fd);
       sockets.shutDownSocket(fd);
       closeSync(fd);
     },

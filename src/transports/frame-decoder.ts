@@ -14,9 +14,9 @@ export function encodeFrame(frame: Uint8Array): Uint8Array {
 export class FrameDecoder {
   readonly #maxFrameBytes: number;
   readonly #header = new Uint8Array(HEADER_BYTES);
-  #headerFill = 0;
+  #headerBytesReceived = 0;
   #frame: Uint8Array | null = null;
-  #frameFill = 0;
+  #frameBytesReceived = 0;
 
   constructor(maxFrameBytes: number) {
     this.#maxFrameBytes = maxFrameBytes;
@@ -31,22 +31,22 @@ export class FrameDecoder {
     let offset = 0;
     while (offset < chunk.length) {
       if (this.#frame === null) {
-        const slice = chunk.subarray(offset, offset + HEADER_BYTES - this.#headerFill);
-        this.#header.set(slice, this.#headerFill);
-        this.#headerFill += slice.length;
+        const slice = chunk.subarray(offset, offset + HEADER_BYTES - this.#headerBytesReceived);
+        this.#header.set(slice, this.#headerBytesReceived);
+        this.#headerBytesReceived += slice.length;
         offset += slice.length;
-        if (this.#headerFill === HEADER_BYTES) this.#frame = this.#allocate();
+        if (this.#headerBytesReceived === HEADER_BYTES) this.#frame = this.#allocate();
       }
       if (this.#frame === null) break;
-      const slice = chunk.subarray(offset, offset + this.#frame.length - this.#frameFill);
-      this.#frame.set(slice, this.#frameFill);
-      this.#frameFill += slice.length;
+      const slice = chunk.subarray(offset, offset + this.#frame.length - this.#frameBytesReceived);
+      this.#frame.set(slice, this.#frameBytesReceived);
+      this.#frameBytesReceived += slice.length;
       offset += slice.length;
-      if (this.#frameFill < this.#frame.length) break;
+      if (this.#frameBytesReceived < this.#frame.length) break;
       frames.push(this.#frame);
       this.#frame = null;
-      this.#frameFill = 0;
-      this.#headerFill = 0;
+      this.#frameBytesReceived = 0;
+      this.#headerBytesReceived = 0;
     }
     return frames;
   }

@@ -22,21 +22,21 @@ export interface LocalSocketsOptions {
    */
   readonly uid: number | null;
   /** Called when a TCP connection is refused. `uid` is null if it came from another host. */
-  readonly onStranger: (address: SocketAddress, uid: number | null) => void;
+  readonly onUnauthorizedPeer: (address: SocketAddress, uid: number | null) => void;
 }
 
 export function createLocalSockets(options: LocalSocketsOptions): LocalSockets {
-  const { cache, uid, onStranger } = options;
-  const welcome = new Set([0, process.geteuid?.(), uid]);
+  const { cache, uid, onUnauthorizedPeer } = options;
+  const allowedUids = new Set([0, process.geteuid?.(), uid]);
   return {
     listen: (address, onConnection, done) => {
       const server = createServer({ ...RELAY_SOCKET_OPTIONS, pauseOnConnect: true }, (socket) => {
         const connection = connectionOf(socket, cache);
         if ('path' in address) return onConnection(connection);
-        const caller = peerUidOf(connection.fd);
-        if (caller !== null && welcome.has(caller)) return onConnection(connection);
+        const callerUid = peerUidOf(connection.fd);
+        if (callerUid !== null && allowedUids.has(callerUid)) return onConnection(connection);
         connection.close();
-        onStranger(address, caller);
+        onUnauthorizedPeer(address, callerUid);
       });
       listenAt(server, address, uid, done);
     },
@@ -78,22 +78,22 @@ function listenAt(
       if (isListening) return done(failed(listenFailedError(address, error)));
       unlinkSync(address.path);
       server.once('error', (retryError) => done(failed(listenFailedError(address, retryError))));
-      bind(server, address);
+      listenOwnerOnly(server, address);
     });
   });
-  bind(server, address);
+  listenOwnerOnly(server, address);
 }
 
 /**
  * Uses the umask so that the socket file is private from the start. Another user could connect
  * before a `chmod`.
  */
-function bind(server: Server, address: SocketAddress): void {
-  const before = process.umask(OWNER_ONLY_UMASK);
+function listenOwnerOnly(server: Server, address: SocketAddress): void {
+  const previousUmask = process.umask(OWNER_ONLY_UMASK);
   try {
     server.listen(address);
   } finally {
-    process.umask(before);
+    process.umask(previousUmask);
   }
 }
 
@@ -113,14 +113,14 @@ function probeListener(address: SocketAddress, onResult: (isListening: boolean) 
   });
 }
 
-const nameOf = (address: SocketAddress): string =>
+const formatSocketAddress = (address: SocketAddress): string =>
   'path' in address ? address.path : `${address.host}:${address.port}`;
 
 function connectFailedError(address: SocketAddress, error: NodeJS.ErrnoException): DwcpError {
   const errno = error.code ?? 'error';
   return new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
-    `cannot connect to ${nameOf(address)}: ${errno}`,
+    `cannot connect to ${formatSocketAddress(address)}: ${errno}`,
     {
       errno,
       hint: 'Check that the program that should listen there, usually QEMU, is running.',
@@ -128,15 +128,21 @@ function connectFailedError(address: SocketAddress, error: NodeJS.ErrnoException
   );
 }
 
-const HINTS: Readonly<Record<string, string>> = {
+const LISTEN_HINT_BY_ERRNO: Readonly<Record<string, string>> = {
   EACCES: "Make the socket's directory, and let this user write there. Ports below 1024 need root.",
   EPERM: 'Only root can give a socket to another user: run the relay as root, or as that user.',
 };
 
 function listenFailedError(address: SocketAddress, error: NodeJS.ErrnoException): DwcpError {
   const errno = error.code ?? 'error';
-  return new DwcpError('ERR_DWCP_CONFIG', `cannot listen on ${nameOf(address)}: ${errno}`, {
-    errno,
-    hint: HINTS[errno] ?? 'Choose another path or port, or stop the program that uses this one.',
-  });
+  return new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `cannot listen on ${formatSocketAddress(address)}: ${errno}`,
+    {
+      errno,
+      hint:
+        LISTEN_HINT_BY_ERRNO[errno] ??
+        'Choose another path or port, or stop the program that uses this one.',
+    },
+  );
 }

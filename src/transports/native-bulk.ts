@@ -22,18 +22,18 @@ import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { dedicatedSocket } from './dedicated-socket.ts';
 import { lastAddressOf } from './host-names.ts';
-import { errorOf } from './native-errors.ts';
+import { engineEventError } from './native-errors.ts';
 import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
 import { nativeStorage } from './native-storage.ts';
 
-const JOIN_BYTES_MAX = 256;
+const JOIN_MESSAGE_BYTES_MAX = 256;
 const THREADS_MAX = 64;
 const SMALL_HOST_THREADS = 4;
 /** A thread encrypts or stores about 1 GB/s, so these fill 100 Gbit/s. */
 const LARGE_HOST_THREADS = 16;
 
 /** The default limit on I/O threads, and on encoding threads. A large host keeps half its cores for VMs. */
-export function threadsFor(cores: number): number {
+export function defaultThreadLimit(cores: number): number {
   const half = Math.min(Math.floor(cores / 2), LARGE_HOST_THREADS);
   return Math.max(half, Math.min(cores, SMALL_HOST_THREADS));
 }
@@ -50,7 +50,7 @@ export interface NativeBulkOptions {
 export function createNativeBulkTransport(options: NativeBulkOptions = {}): BulkTransport {
   const { threads: requestedThreads = 'auto' } = options;
   const threads =
-    requestedThreads === 'auto' ? threadsFor(availableParallelism()) : requestedThreads;
+    requestedThreads === 'auto' ? defaultThreadLimit(availableParallelism()) : requestedThreads;
   assert(
     Number.isInteger(threads) && threads >= 1 && threads <= THREADS_MAX,
     `threads must be 1 to ${THREADS_MAX}, got ${threads}`,
@@ -62,16 +62,16 @@ class NativeBulkTransport implements BulkTransport {
   readonly hasTcpZeroCopy = true;
   readonly #engine: NativeEngine;
   readonly #streams = new Map<number, NativeBulkStream>();
-  readonly #transfers = new Map<number, Listener<EngineEvent>>();
+  readonly #transferListeners = new Map<number, Listener<EngineEvent>>();
   readonly #cache: NativeContentCache | null;
-  readonly #hasStorage: boolean;
+  readonly #hasSharedStorage: boolean;
   #onStream: Listener<BulkStream> = () => {};
   #onRefused: Listener<RefusedConnections> = () => {};
   #isClosed = false;
 
   constructor(threads: number, options: NativeBulkOptions) {
     this.#cache = options.contentCache ?? null;
-    this.#hasStorage = options.diskReferences ?? true;
+    this.#hasSharedStorage = options.diskReferences ?? true;
     const onEvents = (events: readonly EngineEvent[]): void => {
       for (const event of events) this.#dispatchSafely(event);
     };
@@ -129,8 +129,14 @@ class NativeBulkTransport implements BulkTransport {
     assertSafeInteger(options.windowBytes, 'windowBytes');
     const { windowBytes, chunkBytes, isTcpZeroCopy = false } = options;
     const id = this.#engine.openLink(windowBytes, chunkBytes, isTcpZeroCopy);
-    const link = new NativeBulkLink(this.#engine, this.#transfers, this.#cache, id, options.peer);
-    if (this.#hasStorage) link.storage = nativeStorage(this.#engine, id);
+    const link = new NativeBulkLink(
+      this.#engine,
+      this.#transferListeners,
+      this.#cache,
+      id,
+      options.peer,
+    );
+    if (this.#hasSharedStorage) link.storage = nativeStorage(this.#engine, id);
     if (options.keys) link.setKeys(options.keys);
     return link;
   }
@@ -170,7 +176,7 @@ class NativeBulkTransport implements BulkTransport {
         return;
       }
       case 'refused':
-        this.#onRefused({ count: event.id, error: errorOf(event) });
+        this.#onRefused({ count: event.id, error: engineEventError(event) });
         return;
       case 'challenge':
         this.#streams.get(event.id)?.deliver({
@@ -187,11 +193,14 @@ class NativeBulkTransport implements BulkTransport {
       case 'closed': {
         const stream = this.#streams.get(event.id);
         this.#streams.delete(event.id);
-        stream?.deliver({ type: 'closed', error: event.code === '' ? null : errorOf(event) });
+        stream?.deliver({
+          type: 'closed',
+          error: event.code === '' ? null : engineEventError(event),
+        });
         return;
       }
       default:
-        this.#transfers.get(event.id)?.(event);
+        this.#transferListeners.get(event.id)?.(event);
     }
   }
 }
@@ -225,7 +234,10 @@ class NativeBulkStream implements BulkStream {
   }
 
   sendJoin(message: Uint8Array): void {
-    assert(message.length <= JOIN_BYTES_MAX, `a join message has at most ${JOIN_BYTES_MAX} bytes`);
+    assert(
+      message.length <= JOIN_MESSAGE_BYTES_MAX,
+      `a join message has at most ${JOIN_MESSAGE_BYTES_MAX} bytes`,
+    );
     this.#engine.sendJoin(this.id, message);
   }
 

@@ -1,23 +1,27 @@
 /** The native engine's calls that set a link's encoding, and probe its rate for that. */
 import type { NativeEngine } from '../native.ts';
-import type { CodecPolicy, WireProbe } from '../ports/transport.ts';
+import type { BandwidthProbe, CodecPolicy } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 
 /** The highest level of zstd. */
-const LEVEL_MAX = 22;
-const BASELINE_BYTES = 256 * 2 ** 20;
+const ZSTD_LEVEL_MAX = 22;
+const DEFAULT_BASELINE_BYTES = 256 * 2 ** 20;
 
 export function setCodecPolicy(engine: NativeEngine, link: number, policy: CodecPolicy): void {
   const { kind } = policy;
   const { codec, level } = kind === 'fixed' ? policy : { codec: '', level: 0 };
-  const baselineBytes = kind === 'adaptive' ? (policy.baselineBytes ?? BASELINE_BYTES) : 0;
-  assert(Number.isInteger(level) && level >= 0 && level <= LEVEL_MAX, `no level ${level}`);
+  const baselineBytes = kind === 'adaptive' ? (policy.baselineBytes ?? DEFAULT_BASELINE_BYTES) : 0;
+  assert(Number.isInteger(level) && level >= 0 && level <= ZSTD_LEVEL_MAX, `no level ${level}`);
   assertSafeInteger(baselineBytes, 'baselineBytes');
   const wireBytesPerSec = kind === 'adaptive' ? (policy.wireBytesPerSec ?? 0) : 0;
   engine.setCodecPolicy(link, kind, codec, level, baselineBytes, wireBytesPerSec);
 }
 
-export function openProbe(engine: NativeEngine, link: number, bytes: number): WireProbe | null {
+export function openBandwidthProbe(
+  engine: NativeEngine,
+  link: number,
+  bytes: number,
+): BandwidthProbe | null {
   const handle = engine.openProbe(link, bytes);
   if (handle === null) return null;
   return {

@@ -2,12 +2,12 @@
 import type { EngineEvent } from '../native.ts';
 import { DwcpError, type ErrorCode } from '../util/errors.ts';
 
-export function errorOf(event: EngineEvent): DwcpError {
+export function engineEventError(event: EngineEvent): DwcpError {
   const options = event.errno === null ? {} : { errno: event.errno };
   return new DwcpError(event.code as ErrorCode, event.message, options);
 }
 
-export function transferClosed(): DwcpError {
+export function transferClosedError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CLOSED',
     'no more data can be copied between the hosts: the transfer was closed, usually because its migration has ended',

@@ -1,21 +1,22 @@
 /** Implements `BulkLink`: one link of the native engine, and its transfers. */
 import {
+  digestKeyBytes,
   digestTableOf,
   type EngineEvent,
-  keyBytes,
   type NativeContentCache,
   type NativeEngine,
 } from '../native.ts';
 import type { PageSet, Region } from '../ports/memory.ts';
 import type { RdmaPolicy } from '../ports/rdma.ts';
 import type {
+  BandwidthProbe,
   BulkKeys,
   BulkLink,
   BulkLinkCounters,
   BulkLinkLanes,
   BulkLinkTuning,
-  BulkPathFacts,
-  BulkTuning,
+  BulkPathStats,
+  BulkTuningProgress,
   ByteCounters,
   ByteReceiveEvent,
   ByteReceiveOptions,
@@ -24,7 +25,7 @@ import type {
   ByteSender,
   ByteSendOptions,
   CodecPolicy,
-  LocalEnd,
+  LocalEndpoint,
   PageReceiveCounters,
   PageReceiveOptions,
   PageReceiver,
@@ -38,17 +39,16 @@ import type {
   ReceiveEvent,
   SendEvent,
   SharedStorage,
-  WireProbe,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
-import { openProbe, setCodecPolicy } from './native-encoding.ts';
-import { errorOf, transferClosed } from './native-errors.ts';
+import { openBandwidthProbe, setCodecPolicy } from './native-encoding.ts';
+import { engineEventError, transferClosedError } from './native-errors.ts';
 import { NativePipeReader, NativePipeWriter, type PipeTransfer } from './native-pipes.ts';
 import {
   NO_BYTE_COUNTERS,
-  NO_COUNTERS,
-  NO_FACTS,
+  NO_LINK_COUNTERS,
+  NO_PATH_FACTS,
   NO_SEND_COUNTERS,
   NO_TUNING,
 } from './zero-counters.ts';
@@ -63,7 +63,7 @@ const NO_SECRET = new Uint8Array(SECRET_BYTES);
  * How many of a link's connections are sampled for latency and loss. They share one network path,
  * so more would add no information.
  */
-const PATH_STREAMS_MAX = 8;
+const SAMPLED_STREAMS_MAX = 8;
 
 export type Listener<E> = (event: E) => void;
 
@@ -80,10 +80,10 @@ export class NativeBulkLink implements BulkLink {
   readonly peer: string;
   storage?: SharedStorage;
   readonly #engine: NativeEngine;
-  readonly #transfers: Map<number, Listener<EngineEvent>>;
+  readonly #transferListeners: Map<number, Listener<EngineEvent>>;
   readonly #cache: NativeContentCache | null;
-  #lastCounters: BulkLinkCounters = NO_COUNTERS;
-  #policy: CodecPolicy = { kind: 'raw' };
+  #lastCounters: BulkLinkCounters = NO_LINK_COUNTERS;
+  #codecPolicy: CodecPolicy = { kind: 'raw' };
 
   constructor(
     engine: NativeEngine,
@@ -93,7 +93,7 @@ export class NativeBulkLink implements BulkLink {
     peer: string,
   ) {
     this.#engine = engine;
-    this.#transfers = transfers;
+    this.#transferListeners = transfers;
     this.#cache = cache;
     this.id = id;
     this.peer = peer;
@@ -110,15 +110,15 @@ export class NativeBulkLink implements BulkLink {
 
   setCodecPolicy(policy: CodecPolicy): void {
     setCodecPolicy(this.#engine, this.id, policy);
-    this.#policy = policy;
+    this.#codecPolicy = policy;
   }
 
   codecPolicy(): CodecPolicy {
-    return this.#policy;
+    return this.#codecPolicy;
   }
 
-  probe(bytes: number): WireProbe | null {
-    return openProbe(this.#engine, this.id, bytes);
+  probe(bytes: number): BandwidthProbe | null {
+    return openBandwidthProbe(this.#engine, this.id, bytes);
   }
 
   shareDisk(contents: object): void {
@@ -145,12 +145,12 @@ export class NativeBulkLink implements BulkLink {
     return this.#engine.tuneLink(this.id, congestionControl, chunkBytes, unreadTimeoutMs);
   }
 
-  tuning(): BulkTuning {
+  tuning(): BulkTuningProgress {
     return this.#engine.linkTuning(this.id) ?? NO_TUNING;
   }
 
-  pathFacts(): BulkPathFacts {
-    return this.#engine.pathFacts(this.id, PATH_STREAMS_MAX) ?? NO_FACTS;
+  pathFacts(): BulkPathStats {
+    return this.#engine.pathFacts(this.id, SAMPLED_STREAMS_MAX) ?? NO_PATH_FACTS;
   }
 
   counters(): BulkLinkCounters {
@@ -167,21 +167,21 @@ export class NativeBulkLink implements BulkLink {
 
   sendPages(options: PageSendOptions, listener: Listener<SendEvent>): PageSender {
     const { transferId, epoch, region, profile = 'v3', isZeroCopy = false } = options;
-    const key = keyBytes(options.digestKey ?? null);
+    const key = digestKeyBytes(options.digestKey ?? null);
     const handle = this.#requireHandle(
       this.#engine.sendPages(this.id, transferId, epoch, region, profile, isZeroCopy, key),
     );
-    let last = NO_SEND_COUNTERS;
+    let lastCounters = NO_SEND_COUNTERS;
     const counters = (): PageSendCounters => {
-      const now = this.#engine.sendCounters(handle);
-      if (now !== null) {
-        const { localBytes: _, ...pages } = now;
-        last = pages;
+      const currentCounters = this.#engine.sendCounters(handle);
+      if (currentCounters !== null) {
+        const { localBytes: _, ...pages } = currentCounters;
+        lastCounters = pages;
       }
-      return last;
+      return lastCounters;
     };
     const fail = (error: DwcpError): void => listener({ type: 'failed', error });
-    this.#transfers.set(handle, (event) => {
+    this.#transferListeners.set(handle, (event) => {
       if (event.type === 'batchAcked') listener({ type: 'batchAcked', counters: counters() });
       else if (event.type === 'sendFailed') fail(this.#transferError(event));
     });
@@ -197,13 +197,13 @@ export class NativeBulkLink implements BulkLink {
                 `the VM's memory cannot be sent to ${this.peer}: the send queue of this migration is full`,
                 { hint: 'Start the migration again.' },
               )
-            : transferClosed();
+            : transferClosedError();
         setImmediate(() => fail(error));
       },
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
-        this.#cacheRegion(region, last.ackedBytes);
+        this.#cacheRegion(region, lastCounters.ackedBytes);
       },
     };
   }
@@ -227,47 +227,47 @@ export class NativeBulkLink implements BulkLink {
         epoch,
         region,
         isZeroCopy,
-        keyBytes(digestKey),
+        digestKeyBytes(digestKey),
         options.isEmpty ?? false,
       ),
     );
-    let last: PageReceiveCounters = {
+    let lastCounters: PageReceiveCounters = {
       writtenPages: 0,
       stalePages: 0,
       writtenBytes: 0,
       refusedPages: 0,
     };
     const counters = (): PageReceiveCounters => {
-      const now = this.#engine.receiveCounters(handle);
-      if (now !== null) {
-        const { writtenPages, stalePages, writtenBytes, refusedPages } = now;
-        last = { writtenPages, stalePages, writtenBytes, refusedPages };
+      const currentCounters = this.#engine.receiveCounters(handle);
+      if (currentCounters !== null) {
+        const { writtenPages, stalePages, writtenBytes, refusedPages } = currentCounters;
+        lastCounters = { writtenPages, stalePages, writtenBytes, refusedPages };
       }
-      return last;
+      return lastCounters;
     };
-    this.#transfers.set(handle, (event) => {
+    this.#transferListeners.set(handle, (event) => {
       if (event.type === 'receiveFailed')
         listener({ type: 'failed', error: this.#transferError(event) });
     });
     return {
       digestTable: ({ isFinal = false } = {}) => {
         const table = this.#engine.digestTable(handle, isFinal);
-        if (table === null) throw transferClosed();
+        if (table === null) throw transferClosedError();
         return digestTableOf(table);
       },
       takeWrittenChunks: (into) => {
-        if (!this.#engine.takeWrittenChunks(handle, into)) throw transferClosed();
+        if (!this.#engine.takeWrittenChunks(handle, into)) throw transferClosedError();
       },
       isWritten: (sequence) => {
         const isWritten = this.#engine.isWritten(handle, sequence);
-        if (isWritten === null) throw transferClosed();
+        if (isWritten === null) throw transferClosedError();
         return isWritten;
       },
       revoke: () => this.#engine.revokePages(handle),
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
-        this.#cacheRegion(region, last.writtenPages);
+        this.#cacheRegion(region, lastCounters.writtenPages);
       },
     };
   }
@@ -278,16 +278,16 @@ export class NativeBulkLink implements BulkLink {
       this.#engine.sendBytes(this.id, transferId, epoch, listenPath, windowBytes),
       listenPath,
     );
-    let last: ByteCounters = NO_BYTE_COUNTERS;
+    let lastCounters: ByteCounters = NO_BYTE_COUNTERS;
     const counters = (): ByteCounters => {
-      const now = this.#engine.sendCounters(handle);
-      if (now !== null) {
-        const { localBytes, ackedBytes, wireBytes } = now;
-        last = { localBytes, ackedBytes, wireBytes };
+      const currentCounters = this.#engine.sendCounters(handle);
+      if (currentCounters !== null) {
+        const { localBytes, ackedBytes, wireBytes } = currentCounters;
+        lastCounters = { localBytes, ackedBytes, wireBytes };
       }
-      return last;
+      return lastCounters;
     };
-    this.#transfers.set(handle, (event) => {
+    this.#transferListeners.set(handle, (event) => {
       if (event.type === 'localConnected') listener({ type: 'connected' });
       else if (event.type === 'drained') listener({ type: 'drained' });
       else if (event.type === 'sendFailed')
@@ -306,16 +306,16 @@ export class NativeBulkLink implements BulkLink {
       this.#engine.receiveBytes(this.id, transferId, epoch, connectPath, windowBytes),
       connectPath,
     );
-    let last: ByteCounters = NO_BYTE_COUNTERS;
+    let lastCounters: ByteCounters = NO_BYTE_COUNTERS;
     const counters = (): ByteCounters => {
-      const now = this.#engine.receiveCounters(handle);
-      if (now !== null) {
-        const { localBytes, wireBytes } = now;
-        last = { localBytes, ackedBytes: localBytes, wireBytes };
+      const currentCounters = this.#engine.receiveCounters(handle);
+      if (currentCounters !== null) {
+        const { localBytes, wireBytes } = currentCounters;
+        lastCounters = { localBytes, ackedBytes: localBytes, wireBytes };
       }
-      return last;
+      return lastCounters;
     };
-    this.#transfers.set(handle, (event) => {
+    this.#transferListeners.set(handle, (event) => {
       if (event.type === 'localConnected') listener({ type: 'connected' });
       else if (event.type === 'return') listener({ type: 'return', bytes: event.bytes });
       else if (event.type === 'localClosed') listener({ type: 'closed' });
@@ -350,7 +350,7 @@ export class NativeBulkLink implements BulkLink {
    * because a link with open transfers is closed for no other reason.
    */
   #transferError(event: EngineEvent): DwcpError {
-    const error = errorOf(event);
+    const error = engineEventError(event);
     if (error.code !== 'ERR_DWCP_CLOSED') return error;
     return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the link to ${this.peer} was lost`, {
       hint: `The link reconnects automatically. If it stays down, check the agent on ${this.peer}.`,
@@ -364,7 +364,7 @@ export class NativeBulkLink implements BulkLink {
       engine.openPipe(this.id, transferId, epoch, windowBytes, isWriter),
     );
     const onReady = (wake: () => void): void => {
-      this.#transfers.set(handle, (event) =>
+      this.#transferListeners.set(handle, (event) =>
         event.type === 'pipeReady' ? wake() : onFailure(this.#transferError(event)),
       );
     };
@@ -374,11 +374,11 @@ export class NativeBulkLink implements BulkLink {
   /** Reads the counters one last time, because callers still ask for them after the close. */
   #closeTransfer(handle: number, counters: () => unknown): void {
     counters();
-    this.#transfers.delete(handle);
+    this.#transferListeners.delete(handle);
     this.#engine.closeTransfer(handle);
   }
 
-  #requireHandle(answer: number | string, path: LocalEnd = ''): number {
+  #requireHandle(answer: number | string, path: LocalEndpoint = ''): number {
     if (typeof answer === 'number') return answer;
     if (answer === 'EBADF')
       throw new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.peer} was closed`, {

@@ -22,7 +22,7 @@ export interface PipeTransfer {
 
 abstract class NativePipe {
   readonly #transfer: PipeTransfer;
-  #isAwake = false;
+  #isWakeScheduled = false;
   #isClosed = false;
 
   constructor(transfer: PipeTransfer) {
@@ -32,10 +32,10 @@ abstract class NativePipe {
 
   /** Continues in the next turn of the event loop. */
   protected wake(): void {
-    if (this.#isAwake) return;
-    this.#isAwake = true;
+    if (this.#isWakeScheduled) return;
+    this.#isWakeScheduled = true;
     setImmediate(() => {
-      this.#isAwake = false;
+      this.#isWakeScheduled = false;
       if (!this.#isClosed) this.transferBytes(this.#transfer);
     });
   }
@@ -52,39 +52,42 @@ abstract class NativePipe {
 
 export class NativePipeWriter extends NativePipe implements PipeWriter {
   #pieces: Uint8Array[] = [];
-  #index = 0;
-  #done: (() => void) | null = null;
+  #nextPieceIndex = 0;
+  #onWriteDone: (() => void) | null = null;
 
   write(pieces: readonly Uint8Array[], done: () => void): void {
     this.#pieces = pieces.filter(({ length }) => length > 0);
-    this.#index = 0;
-    this.#done = done;
+    this.#nextPieceIndex = 0;
+    this.#onWriteDone = done;
     this.wake();
   }
 
   protected transferBytes({ engine, handle }: PipeTransfer): void {
-    const offered = this.#pieces.slice(this.#index, this.#index + PIECES_PER_CALL_MAX);
+    const offered = this.#pieces.slice(
+      this.#nextPieceIndex,
+      this.#nextPieceIndex + PIECES_PER_CALL_MAX,
+    );
     let writtenBytes = engine.writePipe(handle, offered);
     if (writtenBytes === 0 && offered.length > 0) return;
     for (const piece of offered) {
       if (writtenBytes < piece.length) {
-        this.#pieces[this.#index] = piece.subarray(writtenBytes);
+        this.#pieces[this.#nextPieceIndex] = piece.subarray(writtenBytes);
         break;
       }
       writtenBytes -= piece.length;
-      this.#index += 1;
+      this.#nextPieceIndex += 1;
     }
-    if (this.#index < this.#pieces.length) return this.wake();
-    const done = this.#done;
+    if (this.#nextPieceIndex < this.#pieces.length) return this.wake();
+    const done = this.#onWriteDone;
     this.#pieces = [];
-    this.#done = null;
+    this.#onWriteDone = null;
     done?.();
   }
 }
 
 export class NativePipeReader extends NativePipe implements PipeReader {
   readonly #onBytes: PipeListener;
-  #free = Buffer.alloc(0);
+  #unusedSlab = Buffer.alloc(0);
   #nextSlabBytes = SLAB_BYTES.first;
   #isPaused = false;
 
@@ -100,14 +103,14 @@ export class NativePipeReader extends NativePipe implements PipeReader {
 
   protected transferBytes({ engine, handle }: PipeTransfer): void {
     if (this.#isPaused) return;
-    if (this.#free.length === 0) {
-      this.#free = Buffer.allocUnsafeSlow(this.#nextSlabBytes);
+    if (this.#unusedSlab.length === 0) {
+      this.#unusedSlab = Buffer.allocUnsafeSlow(this.#nextSlabBytes);
       this.#nextSlabBytes = Math.min(2 * this.#nextSlabBytes, SLAB_BYTES.max);
     }
-    const count = engine.readPipe(handle, this.#free);
+    const count = engine.readPipe(handle, this.#unusedSlab);
     if (count === 0) return;
-    const bytes = this.#free.subarray(0, count);
-    this.#free = this.#free.subarray(count);
+    const bytes = this.#unusedSlab.subarray(0, count);
+    this.#unusedSlab = this.#unusedSlab.subarray(count);
     // The listener may call `resume`, which must then win.
     this.#isPaused = true;
     if (this.#onBytes(bytes)) this.resume();

@@ -6,14 +6,18 @@ export function rdmaUnavailableReason(): string | null {
   const { ports, why } = rdmaPorts();
   if (ports.length === 0) return why;
   if (ports.some(({ state, addresses }) => state === 'active' && addresses.length > 0)) return null;
-  const each = ports.map(({ device, port, state, addresses }) => {
+  const portDescriptions = ports.map(({ device, port, state, addresses }) => {
     return `${device} port ${port} is ${state}${addresses.length === 0 ? ', without an address' : ''}`;
   });
-  return `no RDMA device of this machine is ready: ${each.join('; ')}`;
+  return `no RDMA device of this machine is ready: ${portDescriptions.join('; ')}`;
 }
 
 /** The first IPv4 address of an active RDMA port, or null. */
 export function rdmaAddress(): string | null {
   const usable = rdmaPorts().ports.filter(({ state }) => state === 'active');
-  return usable.flatMap(({ addresses }) => addresses).find((each) => each.includes('.')) ?? null;
+  return (
+    usable
+      .flatMap(({ addresses }) => addresses)
+      .find((portDescriptions) => portDescriptions.includes('.')) ?? null
+  );
 }

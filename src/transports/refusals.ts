@@ -12,7 +12,7 @@ interface RefusalBatch {
  * Rate-limits reports of refused connections. The first refusal with each error code is reported at
  * once and later ones are batched, so that a flood logs one line per code and second.
  */
-export class Refusals {
+export class RefusalReporter {
   readonly #onRefused: (refused: RefusedConnections) => void;
   /**
    * The refusals not yet reported, by error code. Null if a report was made within the last second

@@ -6,13 +6,13 @@ import type { SocketAddress } from '../ports/local-sockets.ts';
 /** The users that libvirt runs QEMU as: first Debian's and Ubuntu's, then that of other distributions. */
 export const QEMU_USERS: readonly string[] = ['libvirt-qemu', 'qemu'];
 
-const MAPPED_IPV4 = /\b0{16}FFFF0000/g;
-const LISTENING = '0A';
+const MAPPED_IPV4_PREFIX = /\b0{16}FFFF0000/g;
+const TCP_LISTEN_STATE = '0A';
 /**
  * How many times to try reading a socket table in /proc/net, because a read may miss a row if the
  * table changes meanwhile.
  */
-const READ_ATTEMPTS = 3;
+const TABLE_READ_ATTEMPTS = 3;
 
 /** The uid of a name or a number; null for a name that this host does not know. */
 export function uidOf(user: string): number | null {
@@ -24,7 +24,7 @@ export function uidOf(user: string): number | null {
 /** The uid that owns the other end of the TCP socket `fd`. Null if no process on this host does. */
 export function peerUidOf(fd: number): number | null {
   const inode = String(fstatSync(fd).ino);
-  for (let attempt = 0; attempt < READ_ATTEMPTS; attempt += 1) {
+  for (let attempt = 0; attempt < TABLE_READ_ATTEMPTS; attempt += 1) {
     const rows = tcpRows();
     const localRow = rows.find((row) => row.inode === inode);
     const peerRow = rows.find(
@@ -47,8 +47,8 @@ export interface ListeningVm {
 }
 
 /** Each QEMU with a `-name` that listens on this path, or on this port of any address. */
-export function vmsListeningOn(place: SocketAddress): readonly ListeningVm[] {
-  const sockets = new Set(listeners(place).map((inode) => `socket:[${inode}]`));
+export function vmsListeningOn(address: SocketAddress): readonly ListeningVm[] {
+  const sockets = new Set(listeningSocketInodes(address).map((inode) => `socket:[${inode}]`));
   const listens = (pid: string): boolean =>
     readOrDefault([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
       sockets.has(readOrDefault('', () => readlinkSync(`/proc/${pid}/fd/${fd}`))),
@@ -56,7 +56,7 @@ export function vmsListeningOn(place: SocketAddress): readonly ListeningVm[] {
   return readOrDefault([], () => readdirSync('/proc'))
     .filter((name) => /^\d+$/.test(name))
     .flatMap((pid) => {
-      const command = textOf(`/proc/${pid}/cmdline`);
+      const command = readTextOrEmpty(`/proc/${pid}/cmdline`);
       const name = /\0-name\0(?:guest=)?([^,\0]+)/.exec(command)?.[1];
       return name !== undefined && listens(pid)
         ? [{ name, startsPaused: command.includes('\0-S\0') }]
@@ -64,46 +64,50 @@ export function vmsListeningOn(place: SocketAddress): readonly ListeningVm[] {
     });
 }
 
-function listeners(place: SocketAddress): readonly string[] {
+function listeningSocketInodes(address: SocketAddress): readonly string[] {
   const attempt = (): string[] =>
-    'path' in place
-      ? rowsOf('unix')
-          .filter((row) => row.slice(7).join(' ') === place.path)
+    'path' in address
+      ? readProcNetTable('unix')
+          .filter((row) => row.slice(7).join(' ') === address.path)
           .map((row) => row[6] ?? '')
       : tcpRows()
           .filter(
             ({ local, state }) =>
-              state === LISTENING && Number.parseInt(local.slice(-4), 16) === place.port,
+              state === TCP_LISTEN_STATE && Number.parseInt(local.slice(-4), 16) === address.port,
           )
           .map(({ inode }) => inode);
   let inodes: string[] = [];
-  for (let attempts = 0; attempts < READ_ATTEMPTS && inodes.length === 0; attempts += 1)
+  for (let attempts = 0; attempts < TABLE_READ_ATTEMPTS && inodes.length === 0; attempts += 1)
     inodes = attempt();
   return inodes;
 }
 
 function tcpRows(): Record<'local' | 'remote' | 'state' | 'uid' | 'inode', string>[] {
-  return [...rowsOf('tcp'), ...rowsOf('tcp6')].map((row) => {
+  return [...readProcNetTable('tcp'), ...readProcNetTable('tcp6')].map((row) => {
     const [, local = '', remote = '', state = '', , , , uid = '', , inode = ''] = row;
     return { local, remote, state, uid, inode };
   });
 }
 
-function rowsOf(table: string): string[][] {
-  const lines = textOf(`/proc/net/${table}`).replace(MAPPED_IPV4, '').trim().split('\n');
+function readProcNetTable(table: string): string[][] {
+  const lines = readTextOrEmpty(`/proc/net/${table}`)
+    .replace(MAPPED_IPV4_PREFIX, '')
+    .trim()
+    .split('\n');
   return lines.slice(1).map((line) => line.trim().split(/\s+/));
 }
 
-const textOf = (path: string): string => readOrDefault('', () => readFileSync(path, 'utf8'));
+const readTextOrEmpty = (path: string): string =>
+  readOrDefault('', () => readFileSync(path, 'utf8'));
 
 /**
  * Ignores read errors, because a process may exit while it is inspected, and a kernel may lack
  * IPv6.
  */
-function readOrDefault<T>(otherwise: T, read: () => T): T {
+function readOrDefault<T>(fallback: T, read: () => T): T {
   try {
     return read();
   } catch {
-    return otherwise;
+    return fallback;
   }
 }

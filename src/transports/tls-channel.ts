@@ -10,7 +10,7 @@ const SECRET_BYTES = 32;
 /** The time that a closed channel gets to flush its queued frames. */
 const LINGER_MS = 2000;
 
-export interface Limits {
+export interface ControlChannelLimits {
   readonly maxFrameBytes: number;
   readonly maxBufferedBytes: number;
   readonly handshakeTimeoutMs: number;
@@ -21,14 +21,14 @@ export class TlsChannel implements ControlChannel {
   readonly peer: string;
   readonly secret: Uint8Array;
   readonly #socket: TLSSocket;
-  readonly #limits: Limits;
+  readonly #limits: ControlChannelLimits;
   readonly #decoder: FrameDecoder;
   #listener: ((event: ControlEvent) => void) | null = null;
   #error: DwcpError | null = null;
   #isClosed = false;
   #isCloseReported = false;
 
-  constructor(socket: TLSSocket, peer: string, limits: Limits) {
+  constructor(socket: TLSSocket, peer: string, limits: ControlChannelLimits) {
     this.peer = peer;
     this.secret = new Uint8Array(
       socket.exportKeyingMaterial(SECRET_BYTES, EXPORTER_LABEL, Buffer.alloc(0)),

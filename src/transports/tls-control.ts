@@ -23,14 +23,14 @@ import type {
 } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { Refusals } from './refusals.ts';
-import { type Limits, TlsChannel } from './tls-channel.ts';
+import { RefusalReporter } from './refusals.ts';
+import { type ControlChannelLimits, TlsChannel } from './tls-channel.ts';
 import {
+  connectionRejectedError,
   dialError,
   handshakeError,
   listenError,
   peerUnreachableError,
-  refusedError,
   revokedError,
   VERIFY_ERROR_MESSAGES,
 } from './tls-errors.ts';
@@ -64,7 +64,7 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
   };
   const { identity, service } = options;
   const credentials = identity instanceof Credentials ? identity : Credentials.of(identity);
-  const channels = new Channels(credentials);
+  const channels = new OpenChannelTracker(credentials);
   // The TLS context for dialling is cached, because creating one costs more than a handshake, and a
   // dead peer is redialled repeatedly.
   let secureContext: SecureContext | null = null;
@@ -82,12 +82,12 @@ export function createTlsControlTransport(options: TlsControlOptions): ControlTr
 }
 
 /** Tracks the open channels, in order to close any whose peer's certificate is later revoked. */
-class Channels {
-  readonly #open = new Map<TlsChannel, X509Certificate>();
+class OpenChannelTracker {
+  readonly #certificateByChannel = new Map<TlsChannel, X509Certificate>();
 
   constructor(credentials: Credentials) {
     credentials.onChange(() => {
-      for (const [channel, certificate] of this.#open) {
+      for (const [channel, certificate] of this.#certificateByChannel) {
         if (credentials.isRevoked(certificate)) channel.fail(revokedError(channel.peer));
       }
     });
@@ -96,8 +96,8 @@ class Channels {
   add(channel: TlsChannel, socket: TLSSocket): void {
     const certificate = socket.getPeerX509Certificate();
     assert(certificate !== undefined, 'an authenticated peer has a certificate');
-    this.#open.set(channel, certificate);
-    socket.once('close', () => this.#open.delete(channel));
+    this.#certificateByChannel.set(channel, certificate);
+    socket.once('close', () => this.#certificateByChannel.delete(channel));
   }
 }
 
@@ -127,8 +127,8 @@ interface TlsOptions {
 
 interface ListenOptions extends Pick<TlsControlOptions, 'service'> {
   readonly credentials: Credentials;
-  readonly channels: Channels;
-  readonly limits: Limits;
+  readonly channels: OpenChannelTracker;
+  readonly limits: ControlChannelLimits;
   readonly address: HostPort;
   readonly onChannel: (channel: ControlChannel) => void;
   readonly onRefused: (refused: RefusedConnections) => void;
@@ -138,7 +138,7 @@ interface ListenOptions extends Pick<TlsControlOptions, 'service'> {
 function listen(options: ListenOptions): void {
   const { credentials, channels, limits, address, onChannel, done, service } = options;
   const { handshakeTimeoutMs: handshakeTimeout } = limits;
-  const refusals = new Refusals(options.onRefused);
+  const refusals = new RefusalReporter(options.onRefused);
   const server = createServer({
     ...tlsOptions(credentials),
     // Unauthorized peers are refused in `secureConnection`, where the reason can be reported.
@@ -148,23 +148,25 @@ function listen(options: ListenOptions): void {
     ...(service && { ALPNProtocols: [service.protocol] }),
   });
   credentials.onChange(() => server.setSecureContext(tlsOptions(credentials)));
-  const pending = new Map<string, Socket>();
+  const pendingHandshakes = new Map<string, Socket>();
   server.on('connection', (socket: Socket) => {
-    const name = remoteOf(socket);
-    const [oldest] = pending.size < limits.maxPendingHandshakes ? [] : pending;
+    const name = remoteAddressOf(socket);
+    const [oldest] = pendingHandshakes.size < limits.maxPendingHandshakes ? [] : pendingHandshakes;
     if (oldest !== undefined) {
       // Too many handshakes are pending, so drop the oldest. Refusing the new connection instead
       // would let an attacker lock peers out with idle sockets.
-      pending.delete(oldest[0]);
+      pendingHandshakes.delete(oldest[0]);
       oldest[1].destroy();
-      refusals.add(refusedError('ERR_DWCP_LIMIT', oldest[0], 'too many concurrent handshakes'));
-    }
-    pending.set(name, socket);
-    socket.once('close', () => {
-      if (pending.get(name) !== socket) return;
-      pending.delete(name);
       refusals.add(
-        refusedError(
+        connectionRejectedError('ERR_DWCP_LIMIT', oldest[0], 'too many concurrent handshakes'),
+      );
+    }
+    pendingHandshakes.set(name, socket);
+    socket.once('close', () => {
+      if (pendingHandshakes.get(name) !== socket) return;
+      pendingHandshakes.delete(name);
+      refusals.add(
+        connectionRejectedError(
           'ERR_DWCP_PEER_UNREACHABLE',
           name,
           'it closed the connection during the TLS handshake',
@@ -173,21 +175,21 @@ function listen(options: ListenOptions): void {
     });
   });
   server.on('tlsClientError', (cause: NodeJS.ErrnoException, socket) => {
-    const name = remoteOf(socket);
+    const name = remoteAddressOf(socket);
     // Report each failure once: a socket dropped as the oldest pending handshake is already
     // reported, and a connection reset is reported by the `close` handler.
-    const shouldReport = cause.code !== 'ECONNRESET' && pending.delete(name);
+    const shouldReport = cause.code !== 'ECONNRESET' && pendingHandshakes.delete(name);
     if (shouldReport) refusals.add(handshakeError(name, cause));
     socket.destroy();
   });
   server.on('secureConnection', (socket) => {
-    const name = remoteOf(socket);
-    pending.delete(name);
+    const name = remoteAddressOf(socket);
+    pendingHandshakes.delete(name);
     if (service?.protocol === socket.alpnProtocol) return service.serve(socket);
-    const found = peerOf(socket, credentials);
+    const found = identifyPeer(socket, credentials);
     if (found.peer === null) {
       socket.destroy();
-      refusals.add(refusedError('ERR_DWCP_IDENTITY', name, found.problem));
+      refusals.add(connectionRejectedError('ERR_DWCP_IDENTITY', name, found.problem));
     } else {
       const channel = new TlsChannel(socket, found.peer, limits);
       channels.add(channel, socket);
@@ -210,8 +212,8 @@ function listen(options: ListenOptions): void {
         port: bound.port,
         close: () => {
           server.close();
-          for (const socket of pending.values()) socket.destroy();
-          pending.clear();
+          for (const socket of pendingHandshakes.values()) socket.destroy();
+          pendingHandshakes.clear();
         },
       }),
     );
@@ -221,8 +223,8 @@ function listen(options: ListenOptions): void {
 interface DialOptions {
   readonly secureContext: SecureContext;
   readonly credentials: Credentials;
-  readonly channels: Channels;
-  readonly limits: Limits;
+  readonly channels: OpenChannelTracker;
+  readonly limits: ControlChannelLimits;
   readonly address: HostPort;
   readonly expectedPeer: string | null;
   readonly done: Completion<ControlChannel>;
@@ -235,7 +237,7 @@ function dial(options: DialOptions): void {
     rejectUnauthorized: true,
     host: address.host,
     port: address.port,
-    checkServerIdentity: (_host, { raw }) => checkPeer(raw, expectedPeer, credentials),
+    checkServerIdentity: (_host, { raw }) => checkPeerCertificate(raw, expectedPeer, credentials),
   });
   const finish = (error: DwcpError | null): void => {
     clearTimeout(timer);
@@ -266,7 +268,7 @@ type PeerIdentification =
   | { readonly peer: string }
   | { readonly peer: null; readonly problem: string };
 
-function peerOf(socket: TLSSocket, ownCredentials: Credentials): PeerIdentification {
+function identifyPeer(socket: TLSSocket, ownCredentials: Credentials): PeerIdentification {
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return { peer: null, problem: 'it has no certificate' };
   try {
@@ -282,7 +284,7 @@ function peerOf(socket: TLSSocket, ownCredentials: Credentials): PeerIdentificat
   }
 }
 
-function checkPeer(
+function checkPeerCertificate(
   raw: Buffer,
   expectedPeer: string | null,
   ownCredentials: Credentials,
@@ -304,6 +306,6 @@ function checkPeer(
   }
 }
 
-function remoteOf(socket: Socket): string {
+function remoteAddressOf(socket: Socket): string {
   return `${socket.remoteAddress}:${socket.remotePort}`;
 }

@@ -38,14 +38,14 @@ export function dialError(
 
 export function handshakeError(from: string, cause: NodeJS.ErrnoException): DwcpError {
   if (cause.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') {
-    return refusedError('ERR_DWCP_TIMEOUT', from, 'the TLS handshake timed out');
+    return connectionRejectedError('ERR_DWCP_TIMEOUT', from, 'the TLS handshake timed out');
   }
-  const isStranger = /CERT|ISSUER|SIGN/i.test(`${cause.code} ${cause.message}`);
-  const code = isStranger ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PROTOCOL';
-  return refusedError(code, from, cause.message);
+  const isCertificateError = /CERT|ISSUER|SIGN/i.test(`${cause.code} ${cause.message}`);
+  const code = isCertificateError ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PROTOCOL';
+  return connectionRejectedError(code, from, cause.message);
 }
 
-export function refusedError(code: ErrorCode, from: string, why: string): DwcpError {
+export function connectionRejectedError(code: ErrorCode, from: string, why: string): DwcpError {
   return new DwcpError(code, `rejected a control connection from ${from}: ${why}`, {
     hint: "If that address is a host of this cluster, check its certificate and its agent's log.",
   });

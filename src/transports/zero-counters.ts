@@ -2,13 +2,13 @@
 import { NO_RDMA_COUNTERS } from '../ports/rdma.ts';
 import type {
   BulkLinkCounters,
-  BulkPathFacts,
-  BulkTuning,
+  BulkPathStats,
+  BulkTuningProgress,
   ByteCounters,
   PageSendCounters,
 } from '../ports/transport.ts';
 
-export const NO_COUNTERS: BulkLinkCounters = {
+export const NO_LINK_COUNTERS: BulkLinkCounters = {
   streams: 0,
   wireBytesSent: 0,
   wireBytesReceived: 0,
@@ -25,7 +25,7 @@ export const NO_COUNTERS: BulkLinkCounters = {
   stagingBytes: 0,
 };
 
-export const NO_TUNING: BulkTuning = {
+export const NO_TUNING: BulkTuningProgress = {
   chunkBytes: 0,
   streams: 0,
   effectiveStreams: 0,
@@ -33,7 +33,7 @@ export const NO_TUNING: BulkTuning = {
   stallUs: 0,
 };
 
-export const NO_FACTS: BulkPathFacts = {
+export const NO_PATH_FACTS: BulkPathStats = {
   streams: 0,
   rttUs: 0,
   rttMinUs: 0,

@@ -57,7 +57,7 @@ export interface DwcpErrorOptions {
   readonly isRetryable?: boolean;
 }
 
-const RETRYABLE: ReadonlySet<ErrorCode> = new Set([
+const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'ERR_DWCP_TIMEOUT',
   'ERR_DWCP_PEER_UNREACHABLE',
   'ERR_DWCP_NO_QUORUM',
@@ -84,7 +84,7 @@ export class DwcpError extends Error {
     this.hint = options.hint ?? null;
     this.errno = options.errno ?? null;
     // Not enumerable, so that it stays out of an error's JSON, which programs compare.
-    const value = options.isRetryable ?? RETRYABLE.has(code);
+    const value = options.isRetryable ?? RETRYABLE_CODES.has(code);
     Object.defineProperty(this, 'isRetryable', { value, writable: true, configurable: true });
   }
 }

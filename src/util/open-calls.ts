@@ -20,7 +20,7 @@ const abortSignal: Validator<unknown> = {
 };
 
 /** Call it before the operation starts, so that a refused call has no effect. */
-export function checkSignal({ signal }: CallOptions): void {
+export function validateAbortSignal({ signal }: CallOptions): void {
   if (signal !== undefined && signal !== null) validateInput(abortSignal, 'signal', signal);
 }
 
@@ -30,10 +30,10 @@ export interface CallWatcher {
   failed(error: unknown): void;
 }
 
-export class OpenCalls {
-  readonly #open = new Set<(error: DwcpError) => void>();
+export class PendingCalls {
+  readonly #pendingRejectors = new Set<(error: DwcpError) => void>();
   readonly #watcher: CallWatcher | undefined;
-  #closed: DwcpError | null = null;
+  #closeError: DwcpError | null = null;
 
   constructor(watcher?: CallWatcher) {
     this.#watcher = watcher;
@@ -48,20 +48,20 @@ export class OpenCalls {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
       const fail = (error: unknown): void => {
-        if (this.#open.delete(fail)) this.#watcher?.failed(error);
+        if (this.#pendingRejectors.delete(fail)) this.#watcher?.failed(error);
         stopWaiting();
         reject(error);
       };
-      if (this.#closed !== null) return reject(this.#closed);
-      checkSignal(options);
-      this.#open.add(fail);
+      if (this.#closeError !== null) return reject(this.#closeError);
+      validateAbortSignal(options);
+      this.#pendingRejectors.add(fail);
       stopWaiting = onAbortOrTimeout(options, fail);
       this.#watcher?.onBegin(fail);
-      if (!this.#open.has(fail)) return;
+      if (!this.#pendingRejectors.has(fail)) return;
       try {
         operation((outcome) => {
           if (!outcome.ok) return fail(outcome.error);
-          this.#open.delete(fail);
+          this.#pendingRejectors.delete(fail);
           stopWaiting();
           resolve(outcome.value);
         });
@@ -73,8 +73,8 @@ export class OpenCalls {
 
   /** Rejects all pending and future calls with `error`. */
   close(error: DwcpError): void {
-    this.#closed = error;
-    for (const fail of [...this.#open]) fail(error);
+    this.#closeError = error;
+    for (const fail of [...this.#pendingRejectors]) fail(error);
   }
 }
 
@@ -87,9 +87,11 @@ export function onAbortOrTimeout(
   giveUp: (error: DwcpError) => void,
 ): () => void {
   const abort = (): void => giveUp(abortError(signal?.reason));
-  const late = (): void => giveUp(timeoutError(`no answer within ${timeoutMs} ms`));
+  const onTimeout = (): void => giveUp(timeoutError(`no answer within ${timeoutMs} ms`));
   const timer =
-    timeoutMs === undefined ? undefined : setTimeout(late, Math.min(timeoutMs, TIMEOUT_MS_MAX));
+    timeoutMs === undefined
+      ? undefined
+      : setTimeout(onTimeout, Math.min(timeoutMs, TIMEOUT_MS_MAX));
   if (signal?.aborted) abort();
   else signal?.addEventListener('abort', abort, { once: true });
   return () => {

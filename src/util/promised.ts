@@ -10,7 +10,7 @@ export function toPromise<T>(operation: (done: Completion<T>) => void): Promise<
 }
 
 /** Completes with the result of `work`. Its error passes through {@link toDwcpError}. */
-export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
+export function completeFromPromise<T>(work: () => Promise<T>, done: Completion<T>): void {
   // Also catches what `work` throws before it has made its promise.
   new Promise<T>((resolve, reject) => void work().then(resolve, reject)).then(
     (value) => done(succeeded(value)),

@@ -2,15 +2,18 @@
 import { type Steps, sleep } from './steps.ts';
 
 /** A computation that yields wherever it may be interrupted. */
-export type Work<T> = Generator<void, T, void>;
+export type InterruptibleWork<T> = Generator<void, T, void>;
 
 type Clock = Parameters<typeof sleep>[0];
 
-const SLICE_US = 5_000;
+const TIME_SLICE_US = 5_000;
 
 /** Advances the work for one slice of time. */
-export function runSlice<T>(clock: Pick<Clock, 'nowUs'>, work: Work<T>): IteratorResult<void, T> {
-  const endUs = clock.nowUs() + SLICE_US;
+export function runSlice<T>(
+  clock: Pick<Clock, 'nowUs'>,
+  work: InterruptibleWork<T>,
+): IteratorResult<void, T> {
+  const endUs = clock.nowUs() + TIME_SLICE_US;
   for (;;) {
     const step = work.next();
     if (step.done || clock.nowUs() >= endUs) return step;
@@ -18,7 +21,7 @@ export function runSlice<T>(clock: Pick<Clock, 'nowUs'>, work: Work<T>): Iterato
 }
 
 /** Work that fits into one slice makes no call, and so completes at once. */
-export function* inSlices<T>(clock: Clock, work: Work<T>): Steps<T> {
+export function* inSlices<T>(clock: Clock, work: InterruptibleWork<T>): Steps<T> {
   for (;;) {
     const step = runSlice(clock, work);
     if (step.done) return step.value;
@@ -27,7 +30,7 @@ export function* inSlices<T>(clock: Clock, work: Work<T>): Steps<T> {
 }
 
 /** Maps the items, with a chance to pause after each. */
-export function* mapEach<T, R>(items: Iterable<T>, map: (item: T) => R): Work<R[]> {
+export function* mapEach<T, R>(items: Iterable<T>, map: (item: T) => R): InterruptibleWork<R[]> {
   const results: R[] = [];
   for (const item of items) {
     results.push(map(item));

@@ -22,15 +22,15 @@ export function* call<T>(operation: (done: Completion<T>) => void): Steps<T> {
 }
 
 /** Makes a call at once. The returned steps wait for it, so other calls can run in between. */
-export function begin<T>(operation: (done: Completion<T>) => void): Steps<T> {
-  let early: Outcome<T> | null = null;
-  let take: Completion<T> = (outcome) => {
-    early = outcome;
+export function startCall<T>(operation: (done: Completion<T>) => void): Steps<T> {
+  let earlyOutcome: Outcome<T> | null = null;
+  let onOutcome: Completion<T> = (outcome) => {
+    earlyOutcome = outcome;
   };
-  callCatching(operation, (outcome) => take(outcome));
+  callCatching(operation, (outcome) => onOutcome(outcome));
   return call((done) => {
-    if (early === null) take = done;
-    else done(early);
+    if (earlyOutcome === null) onOutcome = done;
+    else done(earlyOutcome);
   });
 }
 

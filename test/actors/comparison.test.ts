@@ -1,7 +1,7 @@
 /** How receipts and plans report the comparison of source and destination after a migration. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { comparisonOf, mismatchErrorOf } from '../../src/actors/migration/comparison.ts';
+import { mismatchErrorOf, summarizeVerification } from '../../src/actors/migration/comparison.ts';
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import {
   type MigrationEnded,
@@ -10,7 +10,7 @@ import {
 import { NodeView } from '../../src/actors/view/view.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
 import { receiptFromWire } from '../../src/agent/admin/migration-wire.ts';
-import { runAndFollow } from '../../src/cli/follow-plan.ts';
+import { runAndFollowPlan } from '../../src/cli/follow-plan.ts';
 import { PlanRun } from '../../src/protocols/placement/plans/plan-run.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { RECEIPT } from '../agent/samples.ts';
@@ -25,7 +25,7 @@ const EQUAL = {
   disks: [],
 };
 const compare = (found: object) =>
-  comparisonOf({ verify: 'after' } as never, { ...EQUAL, ...found }, false);
+  summarizeVerification({ verify: 'after' } as never, { ...EQUAL, ...found }, false);
 
 test('an interrupted memory comparison is reported as unverified, with the reason, and not as a mismatch', () => {
   const result = compare({ complete: false, cutShortBy: 'the link broke' });
@@ -80,7 +80,7 @@ test("running a plan fails if a migrated VM's memory differs from the source", a
   const report = migrations.step(ended ?? assert.fail(), context);
   run.step({ type: 'report', vm: 'v1', report });
   assert.equal(run.plan.moves[0]?.state, 'moved');
-  await assert.rejects(runAndFollow({ runPlan: async () => run.plan } as never, {}, 'id'), {
+  await assert.rejects(runAndFollowPlan({ runPlan: async () => run.plan } as never, {}, 'id'), {
     code: 'ERR_DWCP_ARRIVED_DIFFERENT',
     message: 'memory or disks differed after the switchover: v1 on b',
   });

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, World } from '../../sim/index.ts';
-import { fenceMonitorActor, type MonitorDependencies } from '../../src/actors/vms/fence-monitor.ts';
+import {
+  type FenceMonitorDependencies,
+  fenceMonitorActor,
+} from '../../src/actors/vms/fence-monitor.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 
 test('a fence agent that hangs is killed and logged once, and the warning clears when it works again', () => {
@@ -9,7 +12,7 @@ test('a fence agent that hangs is killed and logged once, and the warning clears
   const [tested, logged]: [string[], unknown[]] = [[], []];
   const fenceWarnings = new Map<string, string>();
   let hanging = 'b';
-  const monitor: MonitorDependencies['monitor'] = (host, done) => {
+  const monitor: FenceMonitorDependencies['monitor'] = (host, done) => {
     tested.push(host);
     if (host !== hanging) done(succeeded(undefined));
     return () => done(failed(new DwcpError('ERR_DWCP_TIMEOUT', 'killed')));
@@ -24,7 +27,7 @@ test('a fence agent that hangs is killed and logged once, and the warning clears
   world
     .hostAt(0)
     .actorHost()
-    .spawn(fenceMonitorActor(dependencies as unknown as MonitorDependencies));
+    .spawn(fenceMonitorActor(dependencies as unknown as FenceMonitorDependencies));
   world.run(15_000_000);
   assert.deepEqual([tested, logged], [['b', 'c', 'b', 'c'], [{ host: 'b' }]]);
   assert.match(fenceWarnings.get('b') ?? '', /fencing\.hosts\.b: killed/);

@@ -8,13 +8,13 @@ const SUSPECT = { host: 'b', health: 'suspect' } as GroupMember;
 
 /** Host a runs 0.10.0, and has a link to b. */
 function seen(version: string | null, predatesFormat = false): GroupMember {
-  const recordOf = (host: string) => {
+  const hostRecordOf = (host: string) => {
     const dwcp = host === 'a' ? '0.10.0' : version;
     return dwcp === null ? null : { versions: { dwcp } };
   };
   return withHostRecord(
     SUSPECT,
-    { recordOf, links: new Map([['b', {}]]) } as never,
+    { hostRecordOf, links: new Map([['b', {}]]) } as never,
     'a',
     predatesFormat,
   );

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import type { ReplicaHooks } from '../../src/actors/consensus/applied-log.ts';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import {
+  type AgentBoot,
   beginBoot,
-  type OwnerBoot,
   type StoredMembership,
 } from '../../src/actors/consensus/owner-records.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
@@ -70,7 +70,7 @@ interface TestOwner extends SpawnedOwner {
 const begin = (
   storage: Storage,
   voters: readonly string[] = VOTERS,
-): Promise<OwnerBoot & StoredMembership> =>
+): Promise<AgentBoot & StoredMembership> =>
   toPromise((done) => beginBoot({ host: 'a', storage, random: systemRandom(), voters }, done));
 
 async function startOwner(storage: Storage = new MemoryStorage(setImmediate)): Promise<TestOwner> {

@@ -8,7 +8,7 @@ import { startPbft } from '../../src/actors/pbft/start.ts';
 import { equivocator } from '../../src/cli/demo/equivocator.ts';
 import { createAuthority } from '../../src/identity/authority.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../src/ports/ownership/types.ts';
-import { AuthorCheck } from '../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../src/protocols/consensus/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { realGroup } from './real-group.ts';
@@ -22,7 +22,7 @@ describe('four PBFT replicas over TLS links, with their logs in files', () => {
   const { placeOf, memberOf, start, stop } = realGroup(NAMES, (name, place) => {
     const machine = new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES });
     machines.set(name, machine);
-    return startPbft({ ...place, application: new AuthorCheck(machine) });
+    return startPbft({ ...place, application: new AuthorCheckingApplication(machine) });
   });
 
   async function propose(name: string, command: OwnershipCommand): Promise<OwnershipAnswer> {
@@ -80,7 +80,9 @@ describe('four PBFT replicas, one of which equivocates', () => {
   const { placeOf, memberOf } = realGroup(NAMES, (name, place) =>
     startPbft({
       ...place,
-      application: new AuthorCheck(new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES })),
+      application: new AuthorCheckingApplication(
+        new OwnershipMachine({ engine: 'pbft', initialVoters: NAMES }),
+      ),
       ...(name === 'a' ? { tamper: equivocator('g', 1, ['b']) } : {}),
       onEvidence: (evidence) => found.push(evidence),
     }),

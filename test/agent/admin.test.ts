@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 import { connect, type SecureVersion } from 'node:tls';
-import { adminMethods, type UnaryName } from '../../src/agent/admin/methods.ts';
+import { adminMethods, type UnaryMethodName } from '../../src/agent/admin/methods.ts';
 import {
   type AdminService,
   type AdminServiceOptions,
@@ -21,8 +21,8 @@ import {
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { saveAuthority, saveNode } from '../../src/identity/files.ts';
-import { signList } from '../../src/identity/revocation-signing.ts';
-import { bestTracking } from '../../src/native.ts';
+import { signNextCrl } from '../../src/identity/revocation-signing.ts';
+import { bestTrackingBackend } from '../../src/native.ts';
 import { DwcpError, type ErrorCode } from '../../src/util/errors.ts';
 import { FakeNode } from './fake-node.ts';
 import { RECEIPT, STATUS } from './samples.ts';
@@ -83,7 +83,7 @@ test('status, VM list and migration list reach the admin client unchanged', asyn
   assert.deepEqual(status.guests, node.guestList);
   assert.deepEqual(status.peers, node.peerList);
   assert.deepEqual(status.contentCache, node.cache);
-  assert.equal(status.dirtyTracking, bestTracking());
+  assert.equal(status.dirtyTracking, bestTrackingBackend());
   assert.deepEqual(status.warnings, node.warnings());
   assert.deepEqual(await asked(operator, (client) => client.guests()), node.guestList);
   assert.deepEqual(await asked(operator, (client) => client.migrations()), node.migrationList);
@@ -192,7 +192,11 @@ test('every unary RPC of the proto refuses a certificate that is not an operator
   await asked(other, async (client) => {
     for (const [name, { requestStream, responseStream }] of Object.entries(adminMethods)) {
       if (requestStream || responseStream) continue;
-      await assert.rejects(client.call(name as UnaryName, {}), coded('ERR_DWCP_IDENTITY'), name);
+      await assert.rejects(
+        client.call(name as UnaryMethodName, {}),
+        coded('ERR_DWCP_IDENTITY'),
+        name,
+      );
     }
   });
   assert.deepEqual(node.calls, []);
@@ -235,7 +239,7 @@ test('a reloaded certificate is presented to new clients, and existing clients k
 test('calls with a revoked operator certificate are refused on both existing and new connections', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-admin-'));
   saveAuthority(directory, authority);
-  const { crlFile } = await signList(directory, []);
+  const { crlFile } = await signNextCrl(directory, []);
   const saved = saveNode(join(directory, 'a'), await issueNode(authority, 'a'));
   const credentials = Credentials.load({ ...saved, crlFile });
   const own = await startAdminService({ ...options, credentials });
@@ -250,7 +254,7 @@ test('calls with a revoked operator certificate are refused on both existing and
   try {
     await connected.status();
     const { serialNumber } = new X509Certificate(operator.certificatePem);
-    await signList(directory, [serialNumber]);
+    await signNextCrl(directory, [serialNumber]);
     credentials.reloadRevoked();
     const told = { code: 'ERR_DWCP_IDENTITY', message: /"operator" was revoked/ };
     await assert.rejects(connected.status(), told);

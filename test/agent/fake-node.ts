@@ -26,7 +26,7 @@ import type {
 import type { Flags } from '../../src/ports/rollout.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { OpenCalls } from '../../src/util/open-calls.ts';
+import { PendingCalls } from '../../src/util/open-calls.ts';
 import { FORECASTS, MODE_CHANGE, PLAN, RECEIPT, RULES, STATUS, VERDICT } from './samples.ts';
 
 export class FakeNode implements DwcpNode {
@@ -40,7 +40,7 @@ export class FakeNode implements DwcpNode {
   readonly address = { controlPort: 7000, bulkPort: 7001 };
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly calls: unknown[][] = [];
-  flags: Flags = new NodeFlags('a').createFacade(new OpenCalls());
+  flags: Flags = new NodeFlags('a').createFacade(new PendingCalls());
   guestList: GuestStatus[] = [
     {
       name: 'vm1',

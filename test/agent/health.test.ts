@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Subject } from 'rxjs';
-import { healthOf, logQuorum } from '../../src/agent/health.ts';
+import { healthOf, logQuorumChanges } from '../../src/agent/health.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
 import { PageAccess } from '../../src/agent/web-ui/access.ts';
 import type { NodeEvent } from '../../src/api.ts';
-import { refuseMisspelled } from '../../src/hypervisors/qemu/misspelled.ts';
+import { refuseMisspelledOptions } from '../../src/hypervisors/qemu/misspelled.ts';
 import { FakeNode } from './fake-node.ts';
 
 test('/ready returns 503 without a quorum, while /health still returns 200', async (t) => {
@@ -38,7 +38,7 @@ test('a lost quorum is logged once, and a brief election is not logged', (t) => 
   const events$ = new Subject<NodeEvent>();
   const lines: string[] = [];
   const logger = { warn: () => lines.push('lost'), info: () => lines.push('back') };
-  t.after(logQuorum(Object.assign(new FakeNode(), { events$ }), logger));
+  t.after(logQuorumChanges(Object.assign(new FakeNode(), { events$ }), logger));
   for (const leaderlessMs of [2_000, 600_000]) {
     events$.next({ type: 'leader', leader: null, term: 1 });
     t.mock.timers.tick(leaderlessMs);
@@ -57,6 +57,8 @@ test("a web UI session ends when its operator's certificate is revoked", () => {
 });
 
 test('a near misspelling of a QEMU option is refused with a suggestion, and other unknown options are accepted', () => {
-  assert.throws(() => refuseMisspelled(['-dispaly', 'none']), { hint: 'Did you mean -display?' });
-  refuseMisspelled(['-display', 'none', '-no-hpet', '-no-acpi', '-of-tomorrow', 'x']);
+  assert.throws(() => refuseMisspelledOptions(['-dispaly', 'none']), {
+    hint: 'Did you mean -display?',
+  });
+  refuseMisspelledOptions(['-display', 'none', '-no-hpet', '-no-acpi', '-of-tomorrow', 'x']);
 });

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pino } from 'pino';
-import { logLineForJournal, logLineForPeople } from '../../src/agent/log/line.ts';
+import { humanReadableLogLine, logLineForJournal } from '../../src/agent/log/line.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 function captureLog(write: (logger: pino.Logger) => void): string {
   const lines: string[] = [];
-  const stream = { write: (line: string) => void lines.push(logLineForPeople(line.trimEnd())) };
+  const stream = { write: (line: string) => void lines.push(humanReadableLogLine(line.trimEnd())) };
   write(pino({ base: { node: 'host-a' } }, stream));
   return lines.join('\n').replace(/^\d\d:\d\d:\d\d /, '');
 }
@@ -39,8 +39,8 @@ test('control characters in logged names are escaped, and non-JSON lines pass th
     captureLog((logger) => logger.info({ guest: name }, 'moves')),
     'host-a: moves (guest vm\\x1b[2J\\x0d\\x07)',
   );
-  assert.equal(logLineForPeople('Segmentation fault: größer'), 'Segmentation fault: größer');
-  assert.equal(logLineForPeople('{"half'), '{"half');
+  assert.equal(humanReadableLogLine('Segmentation fault: größer'), 'Segmentation fault: größer');
+  assert.equal(humanReadableLogLine('{"half'), '{"half');
 });
 
 test('a journal line has a priority prefix, followed by text that starts with the VM or by the unchanged JSON', () => {
@@ -58,5 +58,5 @@ test("logged text cannot forge a journal line or priority, even when it exceeds 
   const json = logLineForJournal(JSON.stringify(record), 'json');
   assert.match(json, /^<6>[^<\p{Cc}]+$/u);
   assert.deepEqual(JSON.parse(json.slice(3)), record);
-  assert.doesNotMatch(logLineForPeople(JSON.stringify(record)), /\n\S/);
+  assert.doesNotMatch(humanReadableLogLine(JSON.stringify(record)), /\n\S/);
 });

@@ -185,10 +185,10 @@ test('metrics report convicted and suspected hosts, a stuck cluster and a runnin
     group: 'owners',
     self: 'a',
     voters,
-    status: { stuck: 'no primary' } as PbftStatus,
-    missing: [],
+    status: { stuckReason: 'no primary' } as PbftStatus,
+    missingVoters: [],
     waiting: { count: 1, bytes: 1 },
-    isOutside: false,
+    isOwnKeyUnknown: false,
     haltReason: null,
   });
   const cluster = {

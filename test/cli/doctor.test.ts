@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Finding } from '../../src/cli/doctor/finding.ts';
-import type { DoctorHost, Program, ProgramEnd } from '../../src/cli/doctor/host.ts';
+import type { DoctorHost, ProgramInvocation, ProgramResult } from '../../src/cli/doctor/host.ts';
 import { thisHost } from '../../src/cli/doctor/host.ts';
-import { examine, formatReport } from '../../src/cli/doctor/report.ts';
-import type { KernelTracking } from '../../src/ports/memory.ts';
+import { examineHost, formatReport } from '../../src/cli/doctor/report.ts';
+import type { KernelTrackingBackend } from '../../src/ports/memory.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 const QEMU = {
@@ -14,10 +14,10 @@ const QEMU = {
   args: ['-L', '/opt/share'],
   env: { L: 'x' },
 };
-const TRIED_KVM: ProgramEnd = {
+const TRIED_KVM: ProgramResult = {
   succeeded: true,
-  output: '{"return": {"enabled": true, "present": true}}',
-  errors: '',
+  stdout: '{"return": {"enabled": true, "present": true}}',
+  stderr: '',
 };
 
 /** The files of a healthy machine. Each test overrides what differs on its machine. */
@@ -53,12 +53,12 @@ const RDMA_PORT = {
   addresses: ['10.0.0.1'],
 };
 
-type Differences = Partial<Omit<DoctorHost, 'readText' | 'names'>> & {
+type Differences = Partial<Omit<DoctorHost, 'readText' | 'listDirectory'>> & {
   readonly files?: Readonly<Record<string, string>>;
   readonly directories?: Readonly<Record<string, readonly string[]>>;
   readonly qemu?: typeof QEMU | null;
-  readonly kvm?: ProgramEnd;
-  readonly programs?: (program: Program) => void;
+  readonly kvm?: ProgramResult;
+  readonly programs?: (program: ProgramInvocation) => void;
 };
 
 function fakeHost(differences: Differences = {}): DoctorHost {
@@ -69,15 +69,15 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     isRoot: true,
     cpuModels: ['Fast', 'Fast'],
     readText: (path) => ({ ...FILES, ...files })[path] ?? null,
-    names: (path) => ({ ...DIRECTORIES, ...directories })[path] ?? [],
+    listDirectory: (path) => ({ ...DIRECTORIES, ...directories })[path] ?? [],
     realPath: (path) => path,
     access: () => 'usable',
     run: (program) => {
       programs?.(program);
-      if (program.command === 'iperf3') return { ...TRIED_KVM, output: 'iperf 3.12\nLinux' };
-      if (program.command === 'systemctl') return { ...TRIED_KVM, output: 'ActiveState=active' };
+      if (program.command === 'iperf3') return { ...TRIED_KVM, stdout: 'iperf 3.12\nLinux' };
+      if (program.command === 'systemctl') return { ...TRIED_KVM, stdout: 'ActiveState=active' };
       if (program.command === qemu?.binary) return kvm;
-      return { succeeded: true, output: JSON.stringify(qemu), errors: '' };
+      return { succeeded: true, stdout: JSON.stringify(qemu), stderr: '' };
     },
     fileSystem: () => ({ freeBytes: 2 ** 40, type: 0xef53 }),
     tryWriteTracking: () => {},
@@ -90,11 +90,11 @@ function fakeHost(differences: Differences = {}): DoctorHost {
 }
 
 function diagnose(differences: Differences): ReadonlyMap<string, Finding> {
-  const { findings } = examine(fakeHost(differences), { dataDir: '/var/lib/dwcp' });
+  const { findings } = examineHost(fakeHost(differences), { dataDir: '/var/lib/dwcp' });
   return new Map(findings.map((finding) => [finding.name, finding]));
 }
 
-const OFF = { succeeded: false, output: '', errors: '' };
+const OFF = { succeeded: false, stdout: '', stderr: '' };
 const WITHOUT_RDMA = {
   directories: { '/sys/class/infiniband': [] },
   rdmaPorts: () => ({ ports: [], why: 'this machine has no RDMA device' }),
@@ -153,7 +153,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   [
     'a systemd that cannot create a scope',
-    { directories: { '/run/systemd': ['system'] }, run: () => ({ ...OFF, errors: 'No bus' }) },
+    { directories: { '/run/systemd': ['system'] }, run: () => ({ ...OFF, stderr: 'No bus' }) },
     'cgroup v2 freezer',
     'warn',
     /cannot create a scope \(No bus\)/,
@@ -358,7 +358,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   [
     'a KVM that cannot create a virtual CPU',
-    { kvm: { ...OFF, errors: 'qemu: error: failed to set MSR 0x10a\naborted' } },
+    { kvm: { ...OFF, stderr: 'qemu: error: failed to set MSR 0x10a\naborted' } },
     'kvm',
     'warn',
     /cannot create a virtual CPU: qemu: error: failed to set MSR 0x10a$/,
@@ -366,7 +366,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   [
     'a QEMU that silently falls back to emulation',
-    { kvm: { ...TRIED_KVM, output: '{"return": {"enabled": false, "present": true}}' } },
+    { kvm: { ...TRIED_KVM, stdout: '{"return": {"enabled": false, "present": true}}' } },
     'kvm',
     'warn',
     /cannot create a virtual CPU/,
@@ -405,7 +405,7 @@ test('QEMU 7.2 gets no warning if KVM works', () => {
 });
 
 test('KVM is probed with the detected QEMU binary, arguments and environment', () => {
-  const tried: Program[] = [];
+  const tried: ProgramInvocation[] = [];
   diagnose({ programs: (program) => tried.push(program) });
   const trial = tried.find((program) => program.command === QEMU.binary);
   assert.deepEqual(trial?.args.slice(0, 2), QEMU.args);
@@ -415,12 +415,12 @@ test('KVM is probed with the detected QEMU binary, arguments and environment', (
 
 test('the report fails for a missing hard requirement, but not for missing optional features', () => {
   const bare = { qemu: null, ...refusing('ENOSYS'), access: () => 'denied' as const };
-  assert.equal(examine(fakeHost(bare), { dataDir: '/x' }).ok, true);
-  assert.equal(examine(fakeHost({ nodeVersion: 'v18.0.0' }), { dataDir: '/x' }).ok, false);
+  assert.equal(examineHost(fakeHost(bare), { dataDir: '/x' }).ok, true);
+  assert.equal(examineHost(fakeHost({ nodeVersion: 'v18.0.0' }), { dataDir: '/x' }).ok, false);
 });
 
 test('the text report has one line per finding and an arrow before each fix', () => {
-  const report = examine(fakeHost(refusing('ENOSYS')), { dataDir: '/x' });
+  const report = examineHost(fakeHost(refusing('ENOSYS')), { dataDir: '/x' });
   const lines = formatReport(report).split('\n');
   assert.equal(lines.length, report.findings.length + 1);
   assert.match(lines.find((line) => line.includes('->')) ?? '', /-> Boot a kernel/);
@@ -435,7 +435,7 @@ test("on this machine, doctor's dirty tracking result matches what the kernel su
     assert.ok(error instanceof DwcpError && error.errno !== null, String(error));
     tracks = false;
   }
-  const { findings } = examine(host, { dataDir: '/var/lib/dwcp' });
+  const { findings } = examineHost(host, { dataDir: '/var/lib/dwcp' });
   const finding = findings.find(({ name }) => name === 'dirty tracking');
   assert.equal(finding?.status, tracks ? 'ok' : 'warn');
 });
@@ -453,7 +453,7 @@ test('on Linux 6.7 or newer, a dirty tracking failure is never blamed on the ker
 
 function refusing(
   errno: string,
-  backends: readonly (KernelTracking | 'outside')[] = ['pagemap-scan', 'soft-dirty'],
+  backends: readonly (KernelTrackingBackend | 'outside')[] = ['pagemap-scan', 'soft-dirty'],
 ): Differences {
   return {
     tryWriteTracking: (backend) => {

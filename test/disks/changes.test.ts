@@ -16,7 +16,7 @@ import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import type { Completion } from '../../src/util/errors.ts';
-import { complete, toPromise } from '../../src/util/promised.ts';
+import { completeFromPromise, toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { pairUp } from '../transports/bulk-pair.ts';
 import { type Copy, CopySource } from './copying.ts';
@@ -77,10 +77,10 @@ async function openMigration(t: TestContext) {
   let meanwhile = async (): Promise<void> => {};
   let switches = 0;
   const report = (done: Completion<RoundReport>): void =>
-    complete(() => meanwhile().then(() => MEMORY_LEFT), done);
+    completeFromPromise(() => meanwhile().then(() => MEMORY_LEFT), done);
   const execute = (command: string, _: unknown, done: Completion<unknown>): void => {
     if (command === 'migrate-continue') switches += 1;
-    complete(async () => ({ status: 'pre-switchover' }), done);
+    completeFromPromise(async () => ({ status: 'pre-switchover' }), done);
   };
   const memory = { round: report, stopAndCopy: report };
   const listen = () => () => {};

@@ -3,7 +3,10 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { compareContent, readContent } from '../../src/hypervisors/vmm/disks/contents/content.ts';
+import {
+  compareContent,
+  readFileFingerprint,
+} from '../../src/hypervisors/vmm/disks/contents/content.ts';
 import {
   describeImage,
   imageFile,
@@ -29,11 +32,11 @@ test("a file's hash is cached, and recomputed after a write that preserves its s
   const later = Date.now() + 5_000;
   t.mock.method(Date, 'now', () => later);
   const hashes = t.mock.method(crypto.subtle, 'digest');
-  const content = (await readContent(one, false)) ?? assert.fail();
+  const content = (await readFileFingerprint(one, false)) ?? assert.fail();
   assert.equal(await compareContent(other, content, soon()), 'equal');
   const count = hashes.mock.callCount();
   assert.ok(count > 0);
-  assert.deepEqual(await readContent(one, false), content);
+  assert.deepEqual(await readFileFingerprint(one, false), content);
   assert.equal(await compareContent(other, content, soon()), 'equal');
   assert.equal(hashes.mock.callCount(), count);
   const { ctimeMs, atime, mtime } = fs.statSync(other);
@@ -48,7 +51,7 @@ test('the cached samples of a shared file are discarded when the file changes', 
   const file = sparse('sampled', 2 ** 10);
   const later = Date.now() + 5_000;
   t.mock.method(Date, 'now', () => later);
-  const before = (await readContent(file, true)) ?? assert.fail();
+  const before = (await readFileFingerprint(file, true)) ?? assert.fail();
   const { ctimeMs } = fs.statSync(file);
   const fd = fs.openSync(file, 'r+');
   while (fs.statSync(file).ctimeMs === ctimeMs) fs.writeSync(fd, 'x', 0);
@@ -59,7 +62,7 @@ test('the cached samples of a shared file are discarded when the file changes', 
 test('a huge shared file is not hashed, and matches only the same file, not a copy', async () => {
   const [huge, copy] = [sparse('huge', 2 ** 16), sparse('copy', 2 ** 16)];
   fs.utimesSync(copy, 1, 1);
-  const content = (await readContent(huge, true)) ?? assert.fail();
+  const content = (await readFileFingerprint(huge, true)) ?? assert.fail();
   assert.equal(content.digest, null);
   assert.equal(await compareContent(huge, content, soon()), 'equal');
   const renumbered = { ...content, stamp: `1${content.stamp}` };

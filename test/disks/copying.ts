@@ -8,13 +8,13 @@ import { readDrives } from '../../src/hypervisors/vmm/inventory.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { DiskCopyOptions, GuestDescription } from '../../src/ports/hypervisor.ts';
 import type { DiskHost, DiskWriter, ProcessDisks } from '../../src/ports/vmm/disk-host.ts';
-import type { Target } from '../../src/ports/vmm/disk-images.ts';
+import type { TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk, DiskParameters } from '../../src/ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../src/ports/vmm/process.ts';
 import { addBitmapArguments, homeBitmapName } from '../../src/protocols/vmm/disks/bitmaps.ts';
-import { laneOf } from '../../src/protocols/vmm/disks/copied-disks.ts';
+import { diskLaneOf } from '../../src/protocols/vmm/disks/copied-disks.ts';
 import type { CopyTask } from '../../src/protocols/vmm/disks/copy.ts';
-import { offerOf } from '../../src/protocols/vmm/disks/targets.ts';
+import { diskOfferOf } from '../../src/protocols/vmm/disks/targets.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { runSteps } from '../../src/util/steps.ts';
@@ -38,7 +38,7 @@ export class CopySource {
   readonly clock: ReturnType<typeof systemClock> = systemClock();
   readonly process: QemuProcess;
   readonly host: DiskHost;
-  readonly kernel: ProcessDisks;
+  readonly processDisks: ProcessDisks;
   readonly disks: GuestDisks;
   readonly #qmp: Qmp;
   #copies = 0;
@@ -47,14 +47,14 @@ export class CopySource {
     this.#qmp = qmp;
     this.process = { execute: qmp.execute.bind(qmp) } as QemuProcess;
     this.host = realDiskHost({ dataDir: directory, qemu: testQemu() });
-    this.kernel = realProcessDisks(0, directory);
+    this.processDisks = realProcessDisks(0, directory);
     this.disks = new GuestDisks({ ...this, monitor: this.process });
   }
 
   async find(options: DiskCopyOptions, declared: readonly string[] = []): Promise<DiskParameters> {
     const { process, host } = this;
     const drives = await readDrives(this.#qmp, '/');
-    const source = { process, files: host.files, drives, declared: new Set(declared) };
+    const source = { process, files: host.files, drives, declaredSharedFiles: new Set(declared) };
     return toPromise((done) => runSteps(this.clock, findDisks(source, options), done));
   }
 
@@ -66,18 +66,18 @@ export class CopySource {
   }
 
   /** The VM will run under epoch 3. */
-  async open(pair: Pair, place: Pick<Target, 'disk' | 'file' | 'holds'>): Promise<Copy> {
-    const { process, clock, host, kernel } = this;
+  async open(pair: Pair, place: Pick<TargetImage, 'disk' | 'file' | 'holds'>): Promise<Copy> {
+    const { process, clock, host, processDisks } = this;
     const target = { ...place, base: null, hasMedium: false, isOversized: false, record: null };
     const writer = await toPromise<DiskWriter>((done) => host.openWriter(target, DIGEST_KEY, done));
     this.#copies += 1;
     const name = { transferId: this.#copies, epoch: 3, digestKey: DIGEST_KEY };
-    writer.receive(laneOf({ ...name, link: pair.target }, 0), assert.fail);
+    writer.receive(diskLaneOf({ ...name, link: pair.target }, 0), assert.fail);
     await toPromise<void>((done) => this.disks.startServer(done));
-    const lane = laneOf({ ...name, link: pair.source }, 0);
-    const offer = offerOf(target, writer, true);
+    const lane = diskLaneOf({ ...name, link: pair.source }, 0);
+    const offer = diskOfferOf(target, writer, true);
     const outgoing = { disk: place.disk, offer };
-    const reader = host.openReader(outgoing, lane, kernel.socketPath);
+    const reader = host.openReader(outgoing, lane, processDisks.socketPath);
     const sender = new DiskSender({ ...outgoing, monitor: process, clock, lane, reader });
     return {
       sender,
@@ -85,7 +85,9 @@ export class CopySource {
       run: (task) => toPromise((done) => sender.run(task, done)),
       survey: async () => {
         if (offer.isSurveyed)
-          await toPromise<void>((done) => writer.survey(offer.holds !== 'departure', done));
+          await toPromise<void>((done) =>
+            writer.sendBlockHashes(offer.holds !== 'departure', done),
+          );
       },
       close: () => {
         sender.close();

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { MigrationReceipt } from '../../src/api.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
-import { linuxMachine } from '../../src/lab/linux-guest.ts';
+import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { LINK_MODES, type LinkMode } from '../../src/ports/link-mode.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -52,7 +52,7 @@ const SEEDS_WITH_A_MIGRATION = 10;
 
 const [first = '1', last = first, format = 'qcow2'] = process.argv.slice(2);
 const workload = `dwcp.fill=0 dwcp.dirty=4096 dwcp.disk=${MIB / 4} dwcp.disk-dirty=${MIB / 2}`;
-const { qemu, args } = await linuxMachine('disk', 128 * MIB, workload);
+const { qemu, args } = await prepareLinuxVm('disk', 128 * MIB, workload);
 const cluster = await startCluster({
   settings: { qemu, log: { level: 'error' } },
   program: fileURLToPath(new URL('../integration/faults/faulty-agent.js', import.meta.url)),

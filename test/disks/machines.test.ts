@@ -1,7 +1,7 @@
 /** Checks the order of the disk state machines' effects, step by step. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { forAllSettled } from '../../src/hypervisors/vmm/disks/fan-out.ts';
+import { forAllDisksSettled } from '../../src/hypervisors/vmm/disks/fan-out.ts';
 import { parseBlockNodes } from '../../src/protocols/vmm/disks/block-nodes.ts';
 import { DiskCopy } from '../../src/protocols/vmm/disks/copy.ts';
 import {
@@ -77,7 +77,7 @@ describe("the destination's disk state machine", () => {
   it('waits until all images are closed before it reports a failure to close one', () => {
     const closes: Completion<void>[] = [];
     const outcomes: unknown[] = [];
-    forAllSettled(
+    forAllDisksSettled(
       ['vda', 'vdb'],
       (_, done) => closes.push(done),
       (outcome) => outcomes.push(outcome),

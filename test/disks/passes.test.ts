@@ -9,7 +9,7 @@ import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { createPageSet, createRegion } from '../../src/native.ts';
 import type { ExistingContent } from '../../src/ports/vmm/disk-parameters.ts';
-import { verifyShared } from '../../src/protocols/vmm/disks/targets.ts';
+import { verifySharedDisk } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { type Pair, pairUp } from '../transports/bulk-pair.ts';
@@ -180,25 +180,25 @@ test('a disk with an internal snapshot is refused with an error that names the s
 test("a file counts as shared only if it has the source's inode and the lock of the source QEMU", () => {
   const inodeOf = (file: string): string => String(statSync(file, { bigint: true }).ino);
   const replica = join(directory, 'target.raw');
-  verifyShared({ file: source, inode: inodeOf(source) }, vm.host.files);
+  verifySharedDisk({ file: source, inode: inodeOf(source) }, vm.host.files);
   assert.throws(
-    () => verifyShared({ file: source, inode: inodeOf(replica) }, vm.host.files),
+    () => verifySharedDisk({ file: source, inode: inodeOf(replica) }, vm.host.files),
     /does not see/,
   );
   assert.throws(
-    () => verifyShared({ file: replica, inode: inodeOf(replica) }, vm.host.files),
+    () => verifySharedDisk({ file: replica, inode: inodeOf(replica) }, vm.host.files),
     /does not see/,
   );
 });
 
 test("cleanup removes the copy's dirty bitmaps, and leaves another program's NBD export in place", async () => {
-  await toPromise<void>((done) => vm.disks.stopServer(done));
+  await toPromise<void>((done) => vm.disks.stopNbdServer(done));
   assert.doesNotMatch(JSON.stringify(await qmp.ask('query-named-block-nodes')), /"dwcp-pass/);
   await qmp.ask('nbd-server-start', {
     addr: { type: 'unix', data: { path: join(directory, 'theirs') } },
   });
   await qmp.ask('block-export-add', { type: 'nbd', id: 'backup', 'node-name': 'disk0' });
-  await toPromise<void>((done) => vm.disks.stopServer(done));
+  await toPromise<void>((done) => vm.disks.stopNbdServer(done));
   await assert.rejects(
     toPromise<void>((done) => vm.disks.startServer(done)),
     /export "backup"/,

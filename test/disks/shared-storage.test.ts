@@ -39,7 +39,12 @@ async function findOn(type: number, options: DiskCopyOptions) {
   const drives = [{ name: 'vda', medium }] as unknown as DriveDefinition[];
   const nodes = [{ 'node-name': 'disk0', image: { filename: file } }];
   const execute = (_: string, __: unknown, done: Completion<unknown>) => done(succeeded(nodes));
-  const source = { process: { execute }, files: IMAGE_FILES, drives, declared: new Set<string>() };
+  const source = {
+    process: { execute },
+    files: IMAGE_FILES,
+    drives,
+    declaredSharedFiles: new Set<string>(),
+  };
   const statfs = mock.method(fs, 'statfsSync', (path: string) => ({
     type: path === file ? type : 0,
   }));

@@ -4,15 +4,15 @@ import { appendFileSync, existsSync, mkdtempSync, rmSync, utimesSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
-import { applyChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
+import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
-import type { ImageStore, Target } from '../../src/ports/vmm/disk-images.ts';
+import type { ImageStore, TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import { dropImage, keepForRetry, reserveImage } from '../../src/protocols/vmm/disks/records.ts';
 import {
   checkAgentSpaceReserve,
   isPartialImageTooLarge,
-  reclaimSpace,
+  selectImagesToReclaim,
 } from '../../src/protocols/vmm/disks/space.ts';
 import { chooseTargets, targetFile } from '../../src/protocols/vmm/disks/targets.ts';
 import { copiedDisk, MIB, unused } from './images.ts';
@@ -34,19 +34,19 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-function choose(vm: string, mib: number, target: string | null = null): Target {
+function choose(vm: string, mib: number, target: string | null = null): TargetImage {
   const disk = copiedDisk({ usedBytes: mib * MIB, target });
   const arrival = { ...store, vm, epoch: 1 };
   const coming = { disk, base: null, hasMedium: false };
   return chooseTargets([coming], {
     ...arrival,
     evidence: unused([targetFile(coming, arrival)]),
-  })[0] as Target;
+  })[0] as TargetImage;
 }
 
-function copying(vm: string, mib: number): Target {
+function copying(vm: string, mib: number): TargetImage {
   const target = choose(vm, mib);
-  applyChanges(store, reserveImage(target, { vm, migrationId: 'm', epoch: 1 }, store.files));
+  applyImageChanges(store, reserveImage(target, { vm, migrationId: 'm', epoch: 1 }, store.files));
   appendFileSync(target.file, Buffer.alloc(mib * MIB, 1));
   freeMib -= mib;
   return target;
@@ -55,7 +55,7 @@ function copying(vm: string, mib: number): Target {
 function failed(vm: string, mib: number, isPartial = true): string {
   const target = copying(vm, mib);
   const migration = { vm, migrationId: 'm', epoch: 1 };
-  applyChanges(store, keepForRetry(target, migration, store.files, isPartial));
+  applyImageChanges(store, keepForRetry(target, migration, store.files, isPartial));
   return target.file;
 }
 
@@ -78,7 +78,7 @@ test("a disk copy that grows into the agent's reserved space is stopped, and its
   assert.throws(() => checkAgentSpaceReserve(target, 0, view), NO_SPACE_ERROR);
   assert.equal(isPartialImageTooLarge(target, view), true);
   assert.equal(isPartialImageTooLarge({ ...target, holds: 'departure' }, view), false);
-  applyChanges(store, dropImage(target.file));
+  applyImageChanges(store, dropImage(target.file));
   assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
 });
 
@@ -87,7 +87,8 @@ test('a partial image is deleted to free space for a new migration, but not a co
   failed('whole', 2, false);
   utimesSync(failed('touched', 2), 1, 1);
   copying('running', 2);
-  const deleted = (mib: number) => reclaimSpace([choose('new', mib)], { ...store, vm: 'new' });
+  const deleted = (mib: number) =>
+    selectImagesToReclaim([choose('new', mib)], { ...store, vm: 'new' });
   assert.deepEqual(deleted(1), []);
   assert.deepEqual(
     deleted(2.5).map(({ file }) => file),

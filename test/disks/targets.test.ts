@@ -15,15 +15,19 @@ import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { diskOptions } from '../../src/cli/disk-options.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
-import { withImages } from '../../src/hypervisors/qemu/disks/placed-images.ts';
+import { withLocalImagePaths } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-cache.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { withoutSizeLimit } from '../../src/hypervisors/vmm/definition.ts';
-import { readDiskParameters, readOffers } from '../../src/hypervisors/vmm/disk-parameters.ts';
-import { applyChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
+import { readDiskOffers, readDiskParameters } from '../../src/hypervisors/vmm/disk-parameters.ts';
+import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { IMAGE_FILES as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
-import type { ImageFingerprints, ImageStore, Target } from '../../src/ports/vmm/disk-images.ts';
+import type {
+  ImageFingerprints,
+  ImageStore,
+  TargetImage,
+} from '../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import {
   type ImageChange,
@@ -35,8 +39,8 @@ import {
 } from '../../src/protocols/vmm/disks/records.ts';
 import {
   chooseTargets,
+  diskOfferOf,
   matchLocalFiles,
-  offerOf,
   targetFile,
 } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -46,7 +50,7 @@ const OLD = Buffer.alloc(3 * MIB, 5);
 let directory: string;
 let store: ImageStore;
 const MIGRATION = { vm: 'vm1', migrationId: 'm', epoch: 3 };
-const apply = (changes: readonly ImageChange[]): void => applyChanges(store, changes);
+const apply = (changes: readonly ImageChange[]): void => applyImageChanges(store, changes);
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-images-'));
@@ -54,10 +58,10 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-function choose(...disks: readonly Partial<CopiedDisk>[]): Target {
+function choose(...disks: readonly Partial<CopiedDisk>[]): TargetImage {
   const coming = disks.map((disk) => ({ disk: copiedDisk(disk), base: null, hasMedium: false }));
   const evidence = unused(coming.map((each) => targetFile(each, { ...store, ...MIGRATION })));
-  return chooseTargets(coming, { ...store, ...MIGRATION, evidence })[0] as Target;
+  return chooseTargets(coming, { ...store, ...MIGRATION, evidence })[0] as TargetImage;
 }
 
 function image(name = 'own.raw', content: Buffer = OLD): string {
@@ -109,7 +113,7 @@ describe('the target image of a disk copy', () => {
     left(image());
     const target = choose({ recordedEpoch: 2 });
     const holds = (...backingFiles: string[]) =>
-      offerOf(target, { backingFiles, secret: '' }, false).holds;
+      diskOfferOf(target, { backingFiles, secret: '' }, false).holds;
     assert.deepEqual([holds(), holds('/base')], ['departure', 'unknown']);
   });
 
@@ -186,7 +190,13 @@ describe('the target image of a disk copy', () => {
     const reserved = [choose({ ...large, name: 'other' })];
     const coming = [{ disk: copiedDisk(large), base: null, hasMedium: false }];
     assert.throws(
-      () => chooseTargets(coming, { ...store, ...MIGRATION, reserved, evidence: unused([]) }),
+      () =>
+        chooseTargets(coming, {
+          ...store,
+          ...MIGRATION,
+          otherMigrationTargets: reserved,
+          evidence: unused([]),
+        }),
       {
         code: 'ERR_DWCP_NO_ROOM',
         message: /other migrations need/,
@@ -255,7 +265,7 @@ describe('the arguments of a destination QEMU', () => {
   for (const [before, after] of cases) {
     it(`are rewritten to use the destination's image: ${before}`, () => {
       assert.deepEqual(
-        withImages({ vm, args: before.split(' ') }, [placed])['args'],
+        withLocalImagePaths({ vm, args: before.split(' ') }, [placed])['args'],
         after.split(' '),
       );
     });
@@ -263,7 +273,9 @@ describe('the arguments of a destination QEMU', () => {
 
   it('set drop-cache=off for a copied disk, and the next migration does not inherit that option', () => {
     for (const [before] of cases) {
-      const args = withImages({ vm, args: before.split(' ') }, [placed])['args'] as string[];
+      const args = withLocalImagePaths({ vm, args: before.split(' ') }, [placed])[
+        'args'
+      ] as string[];
       const next = writeCommandLine(readCommandLine(args).map(withoutDropCacheSetting));
       assert.equal(next.join(' '), args.join(' ').replace(/,(file\.)?drop-cache=off/, ''));
       assert.notDeepEqual(next, args);
@@ -275,7 +287,9 @@ describe('the arguments of a destination QEMU', () => {
       '-blockdev file,node-name=f,filename=/a -blockdev raw,node-name=n,file=f -device d,drive=n';
     const after =
       '-blockdev node-name=f,filename=/v,,1,driver=host_device,drop-cache=off -blockdev driver=raw,node-name=n,file=f,size=512 -device d,drive=n';
-    const { args } = withImages({ vm, args: before.split(' ') }, [{ ...placed, limitBytes: 512 }]);
+    const { args } = withLocalImagePaths({ vm, args: before.split(' ') }, [
+      { ...placed, limitBytes: 512 },
+    ]);
     assert.deepEqual(args, after.split(' '));
   });
 });
@@ -298,7 +312,7 @@ describe('a disk description', () => {
       },
     );
     for (const each of [parameters, { copied: [], shared: [{ file: '/a', inode: '1' }] }]) {
-      assert.throws(() => readOffers({}, each), { code: 'ERR_DWCP_FEATURE' });
+      assert.throws(() => readDiskOffers({}, each), { code: 'ERR_DWCP_FEATURE' });
     }
   });
 

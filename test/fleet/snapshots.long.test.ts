@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { after, before, mock, test } from 'node:test';
 import { VerifyingOwnership } from '../../src/actors/era/verifying-ownership.ts';
 import { ReplicaDisk } from '../../src/actors/raft/disk.ts';
-import { StateCarrier } from '../../src/actors/sync/state/carrier.ts';
+import { StateSnapshotCarrier } from '../../src/actors/sync/state/carrier.ts';
 import { StateFacade } from '../../src/actors/sync/state/facade.ts';
 import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
@@ -102,7 +102,7 @@ test('a host that cannot store a bulk transfer receives the Raft snapshot in chu
 
 test('a host without bulk transfers, like the first release, receives the Raft snapshot in chunks', async (context) => {
   const published = context.mock.method(StateFacade.prototype, 'publish');
-  context.mock.method(StateCarrier.prototype, 'serving', (open: OpenRaftLog) => open);
+  context.mock.method(StateSnapshotCarrier.prototype, 'serving', (open: OpenRaftLog) => open);
   await fleet.start('e');
   await giveVote('e');
   assert.equal(published.mock.callCount(), 0);

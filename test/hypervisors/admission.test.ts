@@ -8,9 +8,9 @@ import { after, test } from 'node:test';
 import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { requireNeeds } from '../../src/hypervisors/vmm/host/needs.ts';
-import type { Target } from '../../src/ports/vmm/disk-images.ts';
+import type { TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import { checkUnmetNeeds } from '../../src/protocols/vmm/admission.ts';
-import { watchTarget } from '../../src/protocols/vmm/disks/intact.ts';
+import { createTargetIntactCheck } from '../../src/protocols/vmm/disks/intact.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { call, runSteps, type Steps, sleep } from '../../src/util/steps.ts';
@@ -52,7 +52,10 @@ test('the destination image of a disk copy may grow, but its removal, replacemen
   };
   for (const damage of [fs.rmSync, fs.truncateSync, replace]) {
     fs.writeFileSync(file, 'data');
-    const check = watchTarget({ file, disk: { name: 'vda' } } as Target, IMAGE_FILES);
+    const check = createTargetIntactCheck(
+      { file, disk: { name: 'vda' } } as TargetImage,
+      IMAGE_FILES,
+    );
     fs.appendFileSync(file, 'more');
     check();
     damage(file);

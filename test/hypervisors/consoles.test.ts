@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { consoleOf } from '../../src/hypervisors/qemu/consoles/arguments.ts';
+import { parseConsoleOption } from '../../src/hypervisors/qemu/consoles/arguments.ts';
 import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/passwords.ts';
 import { localAddressInSubnetOf } from '../../src/hypervisors/vmm/host/addresses.ts';
 
@@ -14,8 +14,10 @@ test('a VNC or SPICE option that is rewritten to the next port keeps its other s
     ['spice', 'disable-ticketing,port=5930', 'disable-ticketing,port=5931'],
     ['spice', 'tls-port=5930,addr=::1', 'tls-port=5931,addr=::1'],
   ] as const) {
-    const typed = consoleOf({ name, value }) ?? assert.fail(value);
-    const [main, extra] = [typed.main, typed.extra].map((at) => at && { ...at, port: at.port + 1 });
+    const typed = parseConsoleOption({ name, value }) ?? assert.fail(value);
+    const [main, extra] = [typed.mainEndpoint, typed.secondaryEndpoint].map(
+      (at) => at && { ...at, port: at.port + 1 },
+    );
     assert.equal(typed.at(main ?? null, extra ?? null).value, moved);
   }
 });

@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import {
-  capacityBytes,
+  committableWithHugeBytes,
   freeMemoryBytes,
   memoryShortageError,
   reserveMemory,
 } from '../../src/hypervisors/free-memory.ts';
-import { deviceName } from '../../src/hypervisors/vmm/memory.ts';
+import { formatDeviceNumber } from '../../src/hypervisors/vmm/memory.ts';
 
 const GIB = 2 ** 30;
 const KIB_PER_GIB = 2 ** 20;
@@ -89,7 +89,7 @@ test("a VM's RAM file is looked up in its mappings until found, then cached unti
   const fill = (kib: number): void => plant(root, 'proc/1/fd/7', 'x'.repeat(kib * 1024));
   const map = (number: number): void => {
     const { dev, ino } = statSync(fd(number));
-    plant(root, 'proc/1/maps', `100000-200000 rw-s 00000000 ${deviceName(dev)} ${ino}\n`);
+    plant(root, 'proc/1/maps', `100000-200000 rw-s 00000000 ${formatDeviceNumber(dev)} ${ino}\n`);
   };
   fill(256);
   plant(root, 'proc/1/maps', '');
@@ -116,7 +116,7 @@ test('a VM backed by huge pages does not reduce the free ordinary memory', () =>
 test('free huge pages count as free memory only for a VM that uses huge pages', () => {
   const root = plantPool(host(4), { freeGib: 20, reservedGib: 4 });
   assert.equal(memoryShortageError('db', HUGE(16), { root }), null);
-  assert.equal(capacityBytes({ root }), 20 * GIB);
+  assert.equal(committableWithHugeBytes({ root }), 20 * GIB);
   const refusal = memoryShortageError('db', SMALL(16), { root });
   assert.equal(refusal?.code, 'ERR_DWCP_NO_ROOM');
   assert.match(refusal.message, /"db" needs 16\.0 GiB, and 4\.0 GiB are free and unreserved/);
@@ -157,10 +157,10 @@ test('memoryOvercommit adds a share of the non-huge-page memory to the capacity,
     'proc/meminfo',
     fields.map(([key, gib]) => `${key}: ${gib * KIB_PER_GIB} kB\n`).join(''),
   );
-  assert.equal(capacityBytes({ root }), 0);
+  assert.equal(committableWithHugeBytes({ root }), 0);
   assert.match(memoryShortageError('db', SMALL(1), { root })?.hint ?? '', /raise memoryOvercommit/);
   const generous = { root, memoryOvercommit: 1.5 };
-  assert.equal(capacityBytes(generous), 40 * GIB);
+  assert.equal(committableWithHugeBytes(generous), 40 * GIB);
   assert.equal(memoryShortageError('db', SMALL(40), generous), null);
   assert.match(
     memoryShortageError('db', SMALL(41), generous)?.message ?? '',

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import {
   allThreadsStopped,
-  cephThreads,
+  cephThreadIds,
   freeze,
   kill,
   readStartTicks,
@@ -81,7 +81,7 @@ async function released(t: TestContext) {
   await echo();
   const { pid = 0 } = child;
   const id = { pid, startTicks: readStartTicks(pid) ?? 0 };
-  const status = (field: string, thread = cephThreads(id)[0]) =>
+  const status = (field: string, thread = cephThreadIds(id)[0]) =>
     new RegExp(`^${field}:\\s+(\\S+)`, 'm').exec(
       readFileSync(`/proc/${pid}/task/${thread}/status`, 'utf8'),
     )?.[1];

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fingerprintOfImage } from '../../src/hypervisors/image-files.ts';
-import { readContent } from '../../src/hypervisors/vmm/disks/contents/content.ts';
+import { readFileFingerprint } from '../../src/hypervisors/vmm/disks/contents/content.ts';
 import { hashBootFiles } from '../../src/hypervisors/vmm/disks/contents/named-files.ts';
-import { snapshotOf } from '../../src/hypervisors/vmm/qmp-snapshot.ts';
+import { memoizingQmpClient } from '../../src/hypervisors/vmm/qmp-snapshot.ts';
 import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
 import { applySettings } from '../../src/protocols/vmm/settings.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
@@ -17,10 +17,10 @@ import { toPromise } from '../../src/util/promised.ts';
 test('one inspection of QEMU sends each distinct query once, and the next inspection sends it again', async () => {
   let asked = 0;
   const qmp = { ask: async <T>(): Promise<T> => ++asked as T };
-  const { ask } = snapshotOf(qmp);
+  const { ask } = memoizingQmpClient(qmp);
   const paths = ['/objects', '/chardevs', '/objects'];
   assert.deepEqual(await Promise.all(paths.map((path) => ask('qom-list', { path }))), [1, 2, 1]);
-  assert.equal(await snapshotOf(qmp).ask('qom-list', { path: '/objects' }), 3);
+  assert.equal(await memoizingQmpClient(qmp).ask('qom-list', { path: '/objects' }), 3);
 });
 
 test("an image's fingerprint hashes its size and the same sampled ranges as in earlier releases", async (t) => {
@@ -44,7 +44,7 @@ test('a kernel that was hashed in advance is not read again, even if an earlier 
     workingDirectory: '/',
   });
   const before = readBytes();
-  assert.match((await readContent(kernel, false))?.digest ?? '', /^\w{64}$/);
+  assert.match((await readFileFingerprint(kernel, false))?.digest ?? '', /^\w{64}$/);
   assert.ok(readBytes() - before < statSync(kernel).size / 2);
 });
 

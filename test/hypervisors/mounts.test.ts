@@ -20,7 +20,7 @@ const REFUSED = { code: 'ERR_DWCP_NOT_MOUNTED', message: /vms is not mounted/ };
 function check(settings: unknown, files: Readonly<Record<string, string>>): Promise<void> {
   return requireMounts('v', settings, used, {
     readText: (path) => files[path] ?? null,
-    names: (at) =>
+    listDirectory: (at) =>
       Object.keys(files).flatMap((path) => (dirname(path) === at ? basename(path) : [])),
   });
 }
@@ -70,7 +70,7 @@ test('the mount check passes if the mount point is mounted, or if the VM has no 
 
 test('an unconfigured mount becomes required once a VM has used it, until its record is deleted', async () => {
   const table = `x / ext4\nx ${root} ext4\nx ${root}/vms zfs\nx ${root}/idle zfs\nx /dev devtmpfs`;
-  await used.remember([IMAGE, '/dev/null'], { readText: () => table, names: () => [] });
+  await used.remember([IMAGE, '/dev/null'], { readText: () => table, listDirectory: () => [] });
   assert.deepEqual(used.list(), [`${root}/vms`]);
   await assert.rejects(check(IMAGE, {}), { ...REFUSED, hint: /rm .*data\/mounts\/%2F/ });
   rmSync(used.fileOf(`${root}/vms`));

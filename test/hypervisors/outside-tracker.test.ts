@@ -37,7 +37,7 @@ for (const hasOwnTables of [false, true]) {
     t.after(() => writer.kill('SIGKILL'));
     const lines = createInterface({ input: writer.stdout })[Symbol.asyncIterator]();
     const ranges = [{ address: BigInt((await lines.next()).value), sizeBytes: PAGES * 4096 }];
-    const tracker = trackExternalProcess({ pid: writer.pid ?? 0, ranges, hasOwnTables });
+    const tracker = trackExternalProcess({ pid: writer.pid ?? 0, ranges, usesKvm: hasOwnTables });
     t.after(() => tracker.close());
     await scanned(tracker, createPageSet(PAGES));
     for (const pages of [[3, 4, 40], [], [3, 40, 63], [0]]) {

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { identifyProcess } from '../../src/hypervisors/process-control.ts';
 import { watchProgress } from '../../src/hypervisors/process-progress.ts';
-import { trialArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
-import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
+import { dryRunArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { SlowProcess } from '../../src/ports/vmm/progress.ts';
 import { until } from '../util/until.ts';
@@ -70,7 +70,7 @@ async function slowQemu(t: TestContext) {
   const qemu = { binary: process.execPath, args: ['--eval', program, '--'], env: {} };
   const reports: SlowProcess[] = [];
   const launching = launchQemu(qemu, [], directory, '', [], (report) => reports.push(report));
-  const lines = (): string[] => textOf(join(directory, 'log')).split('\n').slice(0, -1);
+  const lines = (): string[] => readTextOrEmpty(join(directory, 'log')).split('\n').slice(0, -1);
   await until(() => lines().length > 0, 'it runs');
   const pid = Number(lines()[0]);
   const advance = async (): Promise<void> => {
@@ -102,7 +102,7 @@ test("a dry run turns off RAM preallocation and locking in QEMU's arguments", ()
   const ahead =
     '-mem-prealloc -overcommit mem-lock=on -object memory-backend-ram,prealloc=on -object {"prealloc":true}';
   assert.equal(
-    trialArguments('vm', ahead.split(' '), '').join(' '),
+    dryRunArguments('vm', ahead.split(' '), '').join(' '),
     '-overcommit mem-lock=off -object qom-type=memory-backend-ram,prealloc=off -object {"prealloc":false}',
   );
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withDrives } from '../../src/hypervisors/qemu/launch/drives.ts';
+import { withCurrentDriveMedia } from '../../src/hypervisors/qemu/launch/drives.ts';
 import {
   readCommandLine,
   Settings,
@@ -60,7 +60,9 @@ test('a drive without an id on the command line is matched by the name that QEMU
     ...drives: readonly VmDefinition['drives'][number][]
   ) => {
     const vm = { ...VM, machine, drives };
-    return writeCommandLine(withDrives(readCommandLine(args.split(' ')), vm, '/vm')).join(' ');
+    return writeCommandLine(
+      withCurrentDriveMedia(readCommandLine(args.split(' ')), vm, '/vm'),
+    ).join(' ');
   };
   const changed = '-drive index=0,media=disk,file=/vm/over.qcow2,format=raw';
   const args = '-hda a.raw -drive file=/vm/b.raw,cache=none -cdrom /vm/c.iso';

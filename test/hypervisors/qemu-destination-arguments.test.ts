@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { destinationArguments } from '../../src/hypervisors/qemu/launch/destination-arguments.ts';
-import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
+import { readNetworkBackends } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { differenceBetween } from '../../src/hypervisors/vmm/definition.ts';
 import { workingDirectoryOf } from '../../src/hypervisors/vmm/find-process.ts';
 import { readDefinition } from '../../src/hypervisors/vmm/inventory.ts';
@@ -57,7 +57,7 @@ async function destinationOf(
   const place = workingDirectoryOf(running.process.pid);
   const vm = await readDefinition(qmp, place);
   const { pid } = running.process;
-  const networks = await readNetworks(qmp);
+  const networks = await readNetworkBackends(qmp);
   const args = await destinationArguments({
     qmp,
     vm,

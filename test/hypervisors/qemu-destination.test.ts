@@ -11,16 +11,16 @@ import {
 } from '../../src/hypervisors/qemu/cpu/guest-cpu.ts';
 import { hostCpuFeatures } from '../../src/hypervisors/qemu/cpu/host-cpu.ts';
 import {
-  maskingArguments,
+  cpuMaskingArguments,
+  refuseDifferentCpuFeatures,
   refuseLesserCpu,
-  refuseOtherCpu,
 } from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
 import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
 import type { Dialogue } from '../../src/protocols/vmm/dialogue.ts';
-import { applySettings, readSettings } from '../../src/protocols/vmm/settings.ts';
+import { applySettings, readMigrationSettings } from '../../src/protocols/vmm/settings.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { testQemu } from '../disks/images.ts';
 
@@ -67,7 +67,7 @@ test("a destination CPU with more features is masked to match the source's, even
   for (const args of [[], ['-cpu', 'qemu64,+popcnt,ssse3=on']]) {
     const found = await cpuOf(...args);
     refuseLesserCpu('vm', wanted, found);
-    assert.throws(() => refuseOtherCpu('vm', wanted, found), {
+    assert.throws(() => refuseDifferentCpuFeatures('vm', wanted, found), {
       code: INCOMPATIBLE,
       message: /cx16/,
     });
@@ -75,9 +75,9 @@ test("a destination CPU with more features is masked to match the source's, even
       code: INCOMPATIBLE,
       message: /cx16/,
     });
-    assert.deepEqual(await cpuOf(...args, ...maskingArguments(args, wanted, found)), wanted);
+    assert.deepEqual(await cpuOf(...args, ...cpuMaskingArguments(args, wanted, found)), wanted);
   }
-  assert.deepEqual(maskingArguments([], wanted, wanted), []);
+  assert.deepEqual(cpuMaskingArguments([], wanted, wanted), []);
 });
 
 test("a destination with fewer physical address bits is refused, and one with more is limited to the source's", () => {
@@ -90,7 +90,7 @@ test("a destination with fewer physical address bits is refused, and one with mo
     code: INCOMPATIBLE,
     message: /46.*39/,
   });
-  assert.deepEqual(maskingArguments(['-cpu', 'host'], narrow, wide), [
+  assert.deepEqual(cpuMaskingArguments(['-cpu', 'host'], narrow, wide), [
     '-cpu',
     'host,host-phys-bits-limit=39',
   ]);
@@ -113,13 +113,13 @@ test('a setting that this QEMU refuses does not keep the others from being resto
   withQemu([], async (qmp) => {
     const run = <T>(dialogue: Dialogue<T>) =>
       toPromise<T>((done) => runDialogue(qmp, dialogue, done));
-    const found = await run(readSettings());
+    const found = await run(readMigrationSettings());
     await run(applySettings({ capabilities: { 'x-ignore-shared': true }, parameters: {} }));
     // Preemption needs post-copy, which is off.
     const capabilities = { ...found.capabilities, xbzrle: true, 'postcopy-preempt': true };
     const parameters = { 'multifd-compression': 'no-such', 'downtime-limit': 77 };
     await run(applySettings({ capabilities, parameters }));
-    assert.deepEqual(await run(readSettings()), {
+    assert.deepEqual(await run(readMigrationSettings()), {
       capabilities: { ...found.capabilities, xbzrle: true },
       parameters: { ...found.parameters, 'downtime-limit': 77 },
     });

@@ -5,29 +5,32 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { configOptions, withConfigFiles } from '../../src/hypervisors/qemu/config-files.ts';
+import { inlineConfigFiles, parseConfigFile } from '../../src/hypervisors/qemu/config-files.ts';
 import { admitAccount } from '../../src/hypervisors/qemu/confinement/admission.ts';
 import { asConfinement, UNCONFINED } from '../../src/hypervisors/qemu/confinement/confinement.ts';
 import {
-  createdFiles,
+  filesCreatedByQemu,
   withAppendingOutputs,
 } from '../../src/hypervisors/qemu/host-files/created-files.ts';
 import {
   checkDirectory,
-  provideDirectory,
+  createMissingDirectories,
 } from '../../src/hypervisors/qemu/host-files/directories.ts';
 import { writePidFile } from '../../src/hypervisors/qemu/host-files/pid-file.ts';
-import { canBeTried, trialArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
+import {
+  dryRunArguments,
+  supportsDryRun,
+} from '../../src/hypervisors/qemu/host-files/trial-options.ts';
 import { readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { privilegeDropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
-import { killAll } from '../../src/hypervisors/qemu/startup/managed.ts';
+import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
-import { type NamedId, withNames } from '../../src/hypervisors/vmm/host/account.ts';
+import { type NamedId, resolveAccountNames } from '../../src/hypervisors/vmm/host/account.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import { testQemu } from '../disks/images.ts';
 
 const BARE = ['-machine', 'pc', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];
-const NOBODY = await withNames({ uid: 65_534, gid: 65_534, groups: [] });
+const NOBODY = await resolveAccountNames({ uid: 65_534, gid: 65_534, groups: [] });
 const skip = process.getuid?.() === 0 ? false : 'changing the user needs root';
 
 function scratch(t: TestContext): string {
@@ -39,7 +42,7 @@ function scratch(t: TestContext): string {
 async function startOnce(t: TestContext, args: readonly string[]): Promise<void> {
   const runDirectory = scratch(t);
   await launchQemu(testQemu(), [...BARE, ...args], runDirectory).finally(() =>
-    killAll(runDirectory),
+    killRunProcesses(runDirectory),
   );
 }
 
@@ -64,7 +67,7 @@ test('a destination QEMU does not truncate existing log files or wait for a clie
   const directory = scratch(t);
   const args = withLogs(directory);
   assert.deepEqual(
-    createdFiles(args),
+    filesCreatedByQemu(args),
     [...LOGS, 'waits'].map((name) => join(directory, name)),
   );
   await startOnce(t, withAppendingOutputs(args, directory));
@@ -104,18 +107,21 @@ test('the QEMU of a dry run changes no file, replaces no socket and connects to 
       return { name, ino, size, ctimeMs };
     });
   const before = inspect();
-  await startOnce(t, trialArguments('vm', args, directory));
+  await startOnce(t, dryRunArguments('vm', args, directory));
   assert.deepEqual([inspect(), clients], [before, 0]);
 
   const tried =
     (...more: string[]) =>
     () =>
-      trialArguments('vm', more, directory);
+      dryRunArguments('vm', more, directory);
   assert.throws(tried('-serial', `telnet::${port},server=on`), /port \d+, which is in use/);
   assert.throws(tried('-nic', `user,hostfwd=tcp:127.0.0.1:${port}-:22`), /in use/);
   assert.throws(tried('-serial', 'unix:absent'), /needs absent, which this host lacks/);
   assert.throws(tried('-chardev', 'pipe,id=p,path=absent'), /lacks/);
-  assert.deepEqual([canBeTried(args), canBeTried(['-device', 'vhost-user-fs-pci'])], [true, false]);
+  assert.deepEqual(
+    [supportsDryRun(args), supportsDryRun(['-device', 'vhost-user-fs-pci'])],
+    [true, false],
+  );
 });
 
 test("a VM's user and groups are accepted only if their names and ids match this host's and are allowed", {
@@ -171,7 +177,7 @@ test("directories for a VM are created only under allowed paths, and belong to t
   check(inner)();
   const asked = (uid: number) => ({ uid, gid: uid, mode: 0o6777 });
   const permissions = { [top]: asked(65_534), [outer]: asked(1), [inner]: asked(65_534) };
-  provideDirectory(inner, { permissions, account: NOBODY });
+  createMissingDirectories(inner, { permissions, account: NOBODY });
   assert.deepEqual(
     [top, outer, inner].map((path) => fs.statSync(path).uid),
     [0, 0, 65_534],
@@ -209,15 +215,18 @@ test('a -readconfig file is converted to options that QEMU accepts, or refused w
     ...['[device]', '  driver = "virtio-rng-pci"', '  rng = "r"'],
   ];
   fs.writeFileSync(join(directory, 'vm.cfg'), lines.join('\n'));
-  const args = withConfigFiles(['--readconfig', 'vm.cfg', '-usb'], directory);
+  const args = inlineConfigFiles(['--readconfig', 'vm.cfg', '-usb'], directory);
   assert.deepEqual(args, [
     ...['-m', 'size=32', '-smp', 'cpus=2', '-object', 'id=r,qom-type=rng-builtin'],
     ...['-name', 'guest=a,,b', '-device', 'driver=virtio-rng-pci,rng=r', '-usb'],
   ]);
   await startOnce(t, args);
-  assert.throws(() => withConfigFiles(['-readconfig', 'gone'], directory), /-readconfig .*ENOENT/);
-  assert.throws(() => withConfigFiles(['-readconfig', '.'], directory), /not a regular file/);
+  assert.throws(
+    () => inlineConfigFiles(['-readconfig', 'gone'], directory),
+    /-readconfig .*ENOENT/,
+  );
+  assert.throws(() => inlineConfigFiles(['-readconfig', '.'], directory), /not a regular file/);
   for (const text of ['secret', '[plugin]', 'key = "secret"']) {
-    assert.throws(() => configOptions(text, 'f'), /: dwcp cannot express line 1 as a [\w -]+$/);
+    assert.throws(() => parseConfigFile(text, 'f'), /: dwcp cannot express line 1 as a [\w -]+$/);
   }
 });

@@ -4,7 +4,7 @@ import { accessSync, constants, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { rootOfGroups } from '../../src/hypervisors/control-group.ts';
+import { cgroupMountPoint } from '../../src/hypervisors/control-group.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-launch-'));
@@ -14,7 +14,7 @@ const AHEAD = ['-object', 'memory-backend-memfd,id=ram0,size=64M,share=on,preall
 
 function lacksGroups(): string | false {
   try {
-    accessSync(rootOfGroups() ?? '/nowhere', constants.W_OK);
+    accessSync(cgroupMountPoint() ?? '/nowhere', constants.W_OK);
     return false;
   } catch {
     return 'no writable cgroup v2';

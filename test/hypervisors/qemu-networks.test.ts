@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
-import { networkOption, readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
+import {
+  hotPluggedNetdevOption,
+  readNetworkBackends,
+} from '../../src/hypervisors/qemu/launch/networks.ts';
 import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { plainTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
@@ -21,7 +24,7 @@ card.1: index=0,type=nic,model=virtio-net-pci,macaddr=52:54:00:12:34:57
 const qmp = { ask: () => Promise.resolve(INFO.replaceAll('\n', '\r\n')) } as unknown as Qmp;
 
 test('network backends are identified by their id, or by their position if QEMU generated the id', async () => {
-  const networks = await readNetworks(qmp);
+  const networks = await readNetworkBackends(qmp);
   assert.deepEqual(
     networks.map(({ id, type, settings }) => [id, type, settings.get('ifname')]),
     [
@@ -33,10 +36,10 @@ test('network backends are identified by their id, or by their position if QEMU 
     ],
   );
   assert.equal(
-    networkOption('n0', networks, process.pid).value,
+    hotPluggedNetdevOption('n0', networks, process.pid).value,
     'type=user,id=n0,net=10.0.2.0/24,restrict=off',
   );
-  assert.throws(() => networkOption('n2', networks, process.pid), {
+  assert.throws(() => hotPluggedNetdevOption('n2', networks, process.pid), {
     code: 'ERR_DWCP_UNSUPPORTED',
     message: /network n2 \(socket\)/,
   });

@@ -6,18 +6,21 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, test } from 'node:test';
 import { destinationArguments } from '../../src/hypervisors/qemu/launch/destination-arguments.ts';
-import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
-import { readBlocks } from '../../src/hypervisors/qemu/runtime/blocks.ts';
-import { withForwards } from '../../src/hypervisors/qemu/runtime/port-forwards.ts';
-import { adoptRunTime, describeRunTime } from '../../src/hypervisors/qemu/runtime/run-time.ts';
+import { readNetworkBackends } from '../../src/hypervisors/qemu/launch/networks.ts';
+import { queryBlockDevices } from '../../src/hypervisors/qemu/runtime/blocks.ts';
+import { withCurrentForwards } from '../../src/hypervisors/qemu/runtime/port-forwards.ts';
+import {
+  adoptRunTimeState,
+  describeRunTimeState,
+} from '../../src/hypervisors/qemu/runtime/run-time.ts';
 import { runningVm } from '../../src/hypervisors/qemu/runtime/running-vm.ts';
-import { changeSince, readWatchedState } from '../../src/hypervisors/qemu/runtime/watch.ts';
+import { describeChangeSince, readWatchedState } from '../../src/hypervisors/qemu/runtime/watch.ts';
 import { differenceBetween } from '../../src/hypervisors/vmm/definition.ts';
 import { readDefinition } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { WarningCollector, warningsOf } from '../../src/protocols/migration/warnings.ts';
+import { combinedWarnings, WarningCollector } from '../../src/protocols/migration/warnings.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
@@ -73,7 +76,10 @@ function image(name: string): string {
 
 async function describe({ qmp, pid, args: typed }: Vm) {
   const collector = new WarningCollector();
-  const [vm, networks] = await Promise.all([readDefinition(qmp, directory), readNetworks(qmp)]);
+  const [vm, networks] = await Promise.all([
+    readDefinition(qmp, directory),
+    readNetworkBackends(qmp),
+  ]);
   const args = await destinationArguments({
     qmp,
     vm,
@@ -83,7 +89,7 @@ async function describe({ qmp, pid, args: typed }: Vm) {
     pid,
     warnings: collector,
   });
-  const found = await describeRunTime(runningVm(qmp, pid, collector), { vm, args }, []);
+  const found = await describeRunTimeState(runningVm(qmp, pid, collector), { vm, args }, []);
   return { vm, args, told: JSON.parse(JSON.stringify({ ...found, ...collector.launchFields })) };
 }
 
@@ -94,8 +100,11 @@ async function runMigration(source: Vm): Promise<Vm & { readonly warnings: reado
   const destination = await launch([...args, '-incoming', 'defer']);
   assert.equal(differenceBetween(vm, await readDefinition(destination.qmp, directory)), null);
   const collector = new WarningCollector();
-  await adoptRunTime(destination.qmp, told, collector);
-  const warnings = [...warningsOf(told, null, 'b'), ...(collector.replyFields?.warnings ?? [])];
+  await adoptRunTimeState(destination.qmp, told, collector);
+  const warnings = [
+    ...combinedWarnings(told, null, 'b'),
+    ...(collector.replyFields?.warnings ?? []),
+  ];
   return { ...destination, warnings };
 }
 
@@ -180,7 +189,7 @@ test("a hot-plugged CD drive and NIC do not suppress QEMU's default devices at t
   ])
     assert.equal(await runMonitorCommand(source, line), '');
   const watched = await readWatchedState(source.qmp);
-  const change = () => changeSince(watched, source.qmp, readBlocks(source.qmp));
+  const change = () => describeChangeSince(watched, source.qmp, queryBlockDevices(source.qmp));
   assert.equal(await change(), null);
   await runMonitorCommand(source, 'hostfwd_add n tcp:127.0.0.1:0-:22');
   assert.match((await change()) ?? '', /^port forward .* was added$/);
@@ -203,7 +212,7 @@ test("an unplugged CD drive and a deleted network do not bring back QEMU's defau
 test('hostfwd options are rewritten only if the port forwards have changed, in every option syntax', () => {
   const forwards = ['tcp::2222-10.0.2.15:22', 'udp:127.0.0.1:53-10.0.2.20:53'];
   const rewritten = (name: string, value: string, id: string | null) =>
-    withForwards([{ name, value }], [{ id, forwards }]).map((option) => option.value);
+    withCurrentForwards([{ name, value }], [{ id, forwards }]).map((option) => option.value);
   const same = 'user,hostfwd=::2222-:22,hostfwd=udp:127.0.0.1:53-10.0.2.20:53';
   assert.deepEqual(rewritten('nic', same, null), [same]);
   assert.deepEqual(rewritten('netdev', 'user,id=n,hostfwd=::80-:80,hostfwd=::2222-:22', 'n'), [
@@ -229,7 +238,10 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   await qmp.ask('blockdev-add', { driver: 'file', filename: image('e'), 'node-name': 'e' });
   await qmp.ask('block-dirty-bitmap-add', { node: 'e', name: 'lost' });
   await qmp.ask('block-dirty-bitmap-add', { node: 'd', name: 'kept' });
-  assert.match((await changeSince(watched, qmp, readBlocks(qmp))) ?? '', /was added$/);
+  assert.match(
+    (await describeChangeSince(watched, qmp, queryBlockDevices(qmp))) ?? '',
+    /was added$/,
+  );
   const { told, args } = await describe(source);
   const named = [
     'object key',
@@ -245,7 +257,11 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   assert.doesNotMatch(JSON.stringify([told, args]), /hunter2/);
 
   const slot = { name: 'the device in PCI slot 9.0', value: '8086:100e', isVital: true };
-  const wanting = adoptRunTime(qmp, { runTime: [...told.runTime, slot] }, new WarningCollector());
+  const wanting = adoptRunTimeState(
+    qmp,
+    { runTime: [...told.runTime, slot] },
+    new WarningCollector(),
+  );
   await assert.rejects(wanting, /slot 9.0 is 8086:100e at the source and missing/);
   const addr = { type: 'unix', data: { path: join(directory, 'nbd') } };
   await qmp.ask('nbd-server-start', { addr });

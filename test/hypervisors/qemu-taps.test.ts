@@ -7,23 +7,28 @@ import { test } from 'node:test';
 import {
   type Attachment,
   type BridgePort,
-  bareAttachment,
-  barePort,
+  defaultBridgePort,
   parseAttachments,
+  unconnectedAttachment,
 } from '../../src/hypervisors/qemu/network/attachment.ts';
-import { vlanChanges } from '../../src/hypervisors/qemu/network/configure.ts';
-import { definedTaps } from '../../src/hypervisors/qemu/network/defined-taps.ts';
+import { vlanChangeArgs } from '../../src/hypervisors/qemu/network/configure.ts';
+import { parseDefinedTaps } from '../../src/hypervisors/qemu/network/defined-taps.ts';
 import { parseRuleInterfaces } from '../../src/hypervisors/qemu/network/extras.ts';
-import { checkOtherBackends } from '../../src/hypervisors/qemu/network/other-backends.ts';
+import { checkNonTapBackendsAllowed } from '../../src/hypervisors/qemu/network/other-backends.ts';
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
 import { warnAboutTaps } from '../../src/hypervisors/qemu/network/source-warnings.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
-import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
-import { type Link, outputOf, query, vlansOf } from '../../src/hypervisors/vmm/host/iproute.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import {
-  readWarnings,
-  refusalOf,
+  batchedOutputOf,
+  type Link,
+  queryIprouteJson,
+  vlansOf,
+} from '../../src/hypervisors/vmm/host/iproute.ts';
+import {
+  sanitizeWarnings,
+  unmetExpectationError,
   WarningCollector,
 } from '../../src/protocols/migration/warnings.ts';
 import { until } from '../util/until.ts';
@@ -40,8 +45,8 @@ const bridge = (more: Partial<Link> = {}, details = {}): Link =>
 const uplink = (mtu = 1500): Link => link('eth0', 'veth', { master: 'br0', mtu });
 
 function bridged(port: Partial<BridgePort> = {}, more: Partial<Attachment> = {}): Attachment {
-  const whole = { ...barePort('br0'), isUp: true, ...port };
-  return { ...bareAttachment('n'), isUp: true, bridge: whole, ...more };
+  const whole = { ...defaultBridgePort('br0'), isUp: true, ...port };
+  return { ...unconnectedAttachment('n'), isUp: true, bridge: whole, ...more };
 }
 
 function plan(wanted: Attachment, links: readonly Link[], allow = ['*'], ifname = ''): TapPlan {
@@ -49,12 +54,12 @@ function plan(wanted: Attachment, links: readonly Link[], allow = ['*'], ifname 
 }
 
 function defined(line: string): Attachment {
-  return definedTaps(line.split(' ')).attachments[0] ?? assert.fail('no tap');
+  return parseDefinedTaps(line.split(' ')).attachments[0] ?? assert.fail('no tap');
 }
 
 test('the interface allow-list also applies to network backends that use no tap', () => {
   const check = (line: string, allow: string) => () =>
-    checkOtherBackends(readCommandLine(line.split(' ')), [allow]);
+    checkNonTapBackendsAllowed(readCommandLine(line.split(' ')), [allow]);
   const redirected = '-netdev user,id=n -set netdev.n.type=tap';
   assert.throws(check('-netdev af-xdp,id=n,ifname=eth0', 'lan*'), /eth0, which .* does not allow/);
   assert.throws(check('-nic netmap,ifname=eth0', 'lan*'), /does not allow/);
@@ -106,7 +111,7 @@ test('a destination that cannot attach the VM to the network as the source does 
 test("a VM gets only the interfaces that the destination allows, and never another VM's tap", () => {
   const tap = (details: object): Link =>
     link('t', 'tun', { master: 'office' }, { type: 'tap', persist: true, ...details });
-  const bare = bareAttachment('n');
+  const bare = unconnectedAttachment('n');
   assert.equal(plan(bridged(), [bridge()], ['br*']).existing, null);
   assert.throws(() => plan(bridged(), [bridge()], ['br']), /br0, which the destination does not/);
   assert.throws(() => plan(bare, [tap({})], ['br*'], 't'), /office, which the destination does/);
@@ -132,19 +137,19 @@ test("a peer's description of a tap cannot inject arguments into the ip command"
 
 test('commands that are queried concurrently share one shell, and each gets its own output', async () => {
   const hostile = `it's "$HOME"; \\0 \n* \`id\``;
-  const parent = (mark: string) => outputOf(['sh', '-c', 'echo $PPID', mark]);
+  const parent = (mark: string) => batchedOutputOf(['sh', '-c', 'echo $PPID', mark]);
   const [first, echoed, missing, failed, silent, last] = await Promise.all([
     parent('first'),
-    outputOf(['printf', '%s', hostile]),
-    outputOf(['/no/such/program']),
-    outputOf(['sh', '-c', 'echo half; exit 3']),
-    outputOf(['true']),
+    batchedOutputOf(['printf', '%s', hostile]),
+    batchedOutputOf(['/no/such/program']),
+    batchedOutputOf(['sh', '-c', 'echo half; exit 3']),
+    batchedOutputOf(['true']),
     parent('last'),
   ]);
   assert.deepEqual([echoed, missing, failed, silent], [hostile, null, null, '']);
   assert.equal(first, last);
   assert.notEqual(Number(first), process.pid);
-  await assert.rejects(query('/no/such/program'), /cannot read .* ENOENT/);
+  await assert.rejects(queryIprouteJson('/no/such/program'), /cannot read .* ENOENT/);
 });
 
 test('network backends without an id are numbered in the order in which QEMU creates them', () => {
@@ -165,12 +170,12 @@ test("VLANs and bridge port flags are read from a VM's definition, and removed f
   );
   const fresh = [{ ifname: 't', vlans: [{ vlan: 1, flags: ['PVID', 'Egress Untagged'] }] }];
   assert.deepEqual(
-    vlanChanges(vlansOf(fresh, 't'), port?.vlans ?? []).map((args) => args.join(' ')),
+    vlanChangeArgs(vlansOf(fresh, 't'), port?.vlans ?? []).map((args) => args.join(' ')),
     ['del vid 1', 'add vid 20', 'add vid 30-39', 'add vid 10 pvid untagged'],
   );
   const trunk = [{ ifname: 't', vlans: [{ vlan: 2, vlanEnd: 4094 }] }];
-  assert.deepEqual(vlanChanges([], vlansOf(trunk, 't')), [['add', 'vid', '2-4094']]);
-  assert.equal(definedTaps(line.split(' ')).args[1], 'id=n,type=tap,script=no,downscript=no');
+  assert.deepEqual(vlanChangeArgs([], vlansOf(trunk, 't')), [['add', 'vid', '2-4094']]);
+  assert.equal(parseDefinedTaps(line.split(' ')).args[1], 'id=n,type=tap,script=no,downscript=no');
   const json = defined('-netdev {"type":"bridge","id":"n","isolated":true}');
   assert.deepEqual([json.bridge?.name, json.bridge?.settings], ['br0', { isolated: true }]);
 });
@@ -199,7 +204,9 @@ test("a destination of an older release is refused only if it would drop some of
   const refusal = (attachment: Attachment): string => {
     const collector = new WarningCollector();
     warnAboutTaps([attachment], collector);
-    return refusalOf(collector.launchFields, readWarnings(null), 'b')?.message ?? '';
+    return (
+      unmetExpectationError(collector.launchFields, sanitizeWarnings(null), 'b')?.message ?? ''
+    );
   };
   const isolated = { settings: { isolated: true, learning: true } };
   assert.equal(
@@ -216,9 +223,10 @@ test('a command that hangs is killed with its shared shell, and then run again o
   const file = join(directory, 'pid');
   // The first run gives its shell the signal of the time-out, and hangs.
   const script = 'test -e "$0" && exec echo again; echo $$ > "$0"; kill -TERM $PPID; exec sleep 25';
-  const output = outputOf(['sh', '-c', script, file]);
-  await until(() => textOf(file) !== '', 'the command runs');
-  const isSleeping = (): boolean => textOf(`/proc/${Number(textOf(file))}/cmdline`) !== '';
+  const output = batchedOutputOf(['sh', '-c', script, file]);
+  await until(() => readTextOrEmpty(file) !== '', 'the command runs');
+  const isSleeping = (): boolean =>
+    readTextOrEmpty(`/proc/${Number(readTextOrEmpty(file))}/cmdline`) !== '';
   await until(() => !isSleeping(), 'it has ended', { withinMs: 20_000 });
   assert.equal(await output, 'again\n');
 });

@@ -21,7 +21,7 @@ import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { ReturnPath } from '../../src/protocols/vmm/return-path.ts';
+import { ReturnPathFilter } from '../../src/protocols/vmm/return-path.ts';
 import { prepareMigration, throttleMigration } from '../../src/protocols/vmm/settings.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
@@ -122,15 +122,15 @@ test("with SHUT(0) withheld, the source QEMU is frozen and killed, and the guest
   }
   const incoming = join(directory, 'incoming');
   await to.ask('migrate-incoming', { uri: `unix:${incoming}` });
-  const path = new ReturnPath();
+  const path = new ReturnPathFilter();
   let loaded = false;
   const relay = createServer((near) => {
     const far = connect(incoming);
     near.pipe(far);
     far.on('data', (bytes: Buffer) => {
       const step = path.push(bytes);
-      loaded = step.loaded;
-      near.write(step.forward);
+      loaded = step.isVmLoaded;
+      near.write(step.bytesToForward);
     });
     for (const socket of [near, far]) socket.on('error', () => {});
   });

@@ -7,8 +7,12 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { swtpmsAt } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
-import { endOwnSwtpm, endSwtpm, ownTpmState } from '../../src/hypervisors/qemu/tpm/record.ts';
+import { swtpmsListeningAt } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
+import {
+  endOwnSwtpm,
+  endSwtpm,
+  makeTpmStateCurrent,
+} from '../../src/hypervisors/qemu/tpm/record.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { isListening } from '../../src/hypervisors/vmm/find-process.ts';
 import { until } from '../util/until.ts';
@@ -30,7 +34,7 @@ async function damaged(t: TestContext) {
     rmSync(runDirectory, { recursive: true });
   });
   await until(() => isListening(socket), 'swtpm listens');
-  const isAlive = (): boolean => swtpmsAt(socket).length > 0;
+  const isAlive = (): boolean => swtpmsListeningAt(socket).length > 0;
   return { runDirectory, socket, state, isAlive, pid: qemu.pid ?? assert.fail() };
 }
 
@@ -39,12 +43,12 @@ test(
   withSwtpm,
   async (t) => {
     const { runDirectory, socket, state, isAlive, pid } = await damaged(t);
-    assert.throws(() => ownTpmState(runDirectory, pid, 'db'), /tpm\.json: it is damaged/);
+    assert.throws(() => makeTpmStateCurrent(runDirectory, pid, 'db'), /tpm\.json: it is damaged/);
     const client = connect(socket).on('error', () => {});
     t.after(() => client.destroy());
     await once(client, 'connect');
-    await until(() => swtpmsAt(socket)[0]?.hasClient === true, 'swtpm has its client');
-    ownTpmState(runDirectory, pid, 'db');
+    await until(() => swtpmsListeningAt(socket)[0]?.hasClient === true, 'swtpm has its client');
+    makeTpmStateCurrent(runDirectory, pid, 'db');
     assert.ok(state.isCurrent);
     await endSwtpm(runDirectory, pid, true);
     assert.deepEqual([isAlive(), state.isLeftBehind], [false, true]);

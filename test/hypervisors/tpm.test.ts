@@ -98,7 +98,7 @@ test('a VM does not start with a missing, outdated or encrypted TPM state', () =
   assert.throws(check, /has no TPM state/);
   const state = new TpmState(directory, '1.2');
   writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 0]));
-  assert.equal(check()?.current?.version, '1.2');
+  assert.equal(check()?.currentState?.version, '1.2');
   state.markLeftBehind();
   assert.throws(check, /out of date/);
   writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 1]));

@@ -6,12 +6,12 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
-import { nullUnlessFailed } from '../../src/hypervisors/failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../src/hypervisors/failed-reads.ts';
 import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
-import { filesOpenIn, inspectImage } from '../../src/hypervisors/image-files.ts';
+import { inspectImage, openFdPathsOf } from '../../src/hypervisors/image-files.ts';
 import { openDomainRecords } from '../../src/hypervisors/libvirt/domain-records.ts';
 import { activeDomains, findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
-import { snapshotsIn } from '../../src/hypervisors/libvirt/real/snapshots.ts';
+import { openSnapshotStore } from '../../src/hypervisors/libvirt/real/snapshots.ts';
 import {
   allThreadsStopped,
   freeze,
@@ -20,15 +20,15 @@ import {
   thaw,
 } from '../../src/hypervisors/process-control.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
-import { backendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
+import { memoryBackendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
 import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
-import { killAll } from '../../src/hypervisors/qemu/startup/managed.ts';
+import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import { listRecordFiles, readRecordFile } from '../../src/hypervisors/record-file.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { commandLine, descriptorLinks } from '../../src/hypervisors/vmm/find-process.ts';
-import { idsOf } from '../../src/hypervisors/vmm/host/account.ts';
+import { effectiveIdsOf } from '../../src/hypervisors/vmm/host/account.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
 import { demoQemu } from '../../src/lab/linux-guest.ts';
@@ -108,7 +108,7 @@ test("an agent keeps a domain's record in memory when its file is damaged, and a
   records.write(record);
   writeFileSync(join(dataDir, 'db.json'), 'null');
   assert.deepEqual(records.read('db'), record);
-  assert.match(String(openDomainRecords(HOST_RECORDS, dataDir).problemWith('db')), /damaged/);
+  assert.match(String(openDomainRecords(HOST_RECORDS, dataDir).readErrorOf('db')), /damaged/);
 });
 
 test('a TypeError or failed assertion is never reported as a failure of the VM', () => {
@@ -156,21 +156,21 @@ async function whileFailing(
 
 test('ENOENT is treated as "does not exist", while an I/O error or a bug is thrown', () => {
   const error = (code: string) => Object.assign(new Error(code), { code });
-  assert.equal(nullUnlessFailed(error('ENOENT')), null);
-  assert.throws(() => nullUnlessFailed(error('EREMOTEIO')), { errno: 'EREMOTEIO' });
-  assert.throws(() => nullUnlessFailed(new TypeError('x')), { code: 'ERR_DWCP_INTERNAL' });
+  assert.equal(nullIfAbsentOrDenied(error('ENOENT')), null);
+  assert.throws(() => nullIfAbsentOrDenied(error('EREMOTEIO')), { errno: 'EREMOTEIO' });
+  assert.throws(() => nullIfAbsentOrDenied(new TypeError('x')), { code: 'ERR_DWCP_INTERNAL' });
 });
 
 test('a failure to read a process from /proc is thrown, not treated as an exit or as having no open files', async () => {
   const runDirectory = makeRunDirectory(dataDir);
   const errno = 'EMFILE';
   await whileFailing(['readFileSync'], errno, async () => {
-    await assert.rejects(killAll(runDirectory), { errno });
-    for (const inspect of [commandLine, idsOf])
+    await assert.rejects(killRunProcesses(runDirectory), { errno });
+    for (const inspect of [commandLine, effectiveIdsOf])
       assert.throws(() => inspect(process.pid), { errno });
   });
   await whileFailing(['readdirSync'], errno, () => {
-    for (const inspect of [descriptorLinks, filesOpenIn])
+    for (const inspect of [descriptorLinks, openFdPathsOf])
       assert.throws(() => inspect(process.pid), { errno });
   });
 });
@@ -220,7 +220,7 @@ test('a running domain with a damaged status file causes an error, and is not re
 test('a QMP timeout while reading a property is thrown, not treated as a missing property', async () => {
   const read = (code: 'ERR_DWCP_QMP' | 'ERR_DWCP_TIMEOUT') => {
     const qmp = { ask: () => Promise.reject(new DwcpError(code, 'no')) } as unknown as Qmp;
-    return backendOption(qmp, 'ram', 'memory-backend-ram');
+    return memoryBackendOption(qmp, 'ram', 'memory-backend-ram');
   };
   assert.equal((await read('ERR_DWCP_QMP')).name, 'object');
   await assert.rejects(read('ERR_DWCP_TIMEOUT'), { code: 'ERR_DWCP_TIMEOUT' });
@@ -242,7 +242,7 @@ test('a thaw that cannot read /proc is retried, unless the process has been froz
 });
 
 test('saved snapshot metadata is not reported as missing when its storage fails', async () => {
-  const store = snapshotsIn(dataDir);
+  const store = openSnapshotStore(dataDir);
   assert.equal(store.has('u'), false);
   await whileFailing(['statSync'], 'EIO', () => assert.ok(store.has('u')));
 });

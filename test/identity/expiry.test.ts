@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
-import { expiringSoon } from '../../src/identity/expiry.ts';
+import { expiryWarnings } from '../../src/identity/expiry.ts';
 import { saveAuthority, saveNode } from '../../src/identity/files.ts';
-import { crlFileOf, signList } from '../../src/identity/revocation-signing.ts';
+import { crlFileOf, signNextCrl } from '../../src/identity/revocation-signing.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -17,14 +17,14 @@ test('a certificate or CRL that expires within 30 days causes a warning with the
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const authority = await createAuthority();
   saveAuthority(directory, authority);
-  await signList(directory, []);
+  await signNextCrl(directory, []);
   const files = saveNode(join(directory, 'a'), await issueNode(authority, 'a'));
   const credentials = Credentials.load({ ...files, crlFile: crlFileOf(directory) });
-  assert.deepEqual(expiringSoon(credentials), []);
+  assert.deepEqual(expiryWarnings(credentials), []);
   const listEndsMs = credentials.revocationList?.nextUpdateMs ?? assert.fail();
   const { certificatePem } = credentials.identity;
   const nodeEndsMs = Date.parse(new X509Certificate(certificatePem).validTo);
-  const at = (nowMs: number): readonly string[] => expiringSoon(credentials, nowMs);
+  const at = (nowMs: number): readonly string[] => expiryWarnings(credentials, nowMs);
   assert.deepEqual(at(listEndsMs - 31 * DAY_MS), []);
   const [list, ...more] = at(listEndsMs - 29 * DAY_MS);
   assert.match(list ?? '', /^the CRL .* is valid until .*dwcp keys crl/);

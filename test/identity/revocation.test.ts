@@ -8,20 +8,24 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { Extension } from '@peculiar/x509';
 import {
-  ALGORITHM,
   type Authority,
   createAuthority,
-  importKey,
+  importSigningKey,
   issueNode,
+  SIGNING_ALGORITHM,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { type IdentityFiles, saveAuthority, saveNode } from '../../src/identity/files.ts';
-import { CRL_NUMBER, readRevocationList, serialOf } from '../../src/identity/revocation-list.ts';
+import {
+  CRL_NUMBER_OID,
+  normalizeSerial,
+  readRevocationList,
+} from '../../src/identity/revocation-list.ts';
 import {
   crlFileOf,
-  issuedTo,
   recordIssued,
-  signList,
+  serialsIssuedTo,
+  signNextCrl,
 } from '../../src/identity/revocation-signing.ts';
 import { loadX509 } from '../../src/identity/x509.ts';
 
@@ -52,7 +56,7 @@ function openssl(...args: string[]): string {
 test('openssl verifies and reads a generated CRL, including serial numbers with the high bit set', async () => {
   const own = authorityDirectory();
   const serials = ['80FF', '7F01', 'C0DE'.repeat(4)];
-  const list = await signList(own, serials);
+  const list = await signNextCrl(own, serials);
   assert.deepEqual([list.number, list.revoked, list.added], [1, 3, serials]);
   const text = openssl(
     'crl',
@@ -72,9 +76,9 @@ test('openssl verifies and reads a generated CRL, including serial numbers with 
 
 test('each new CRL increments the CRL number and keeps the entries of the previous one', async () => {
   const own = authorityDirectory();
-  await signList(own, ['AA']);
-  for (let count = 2; count <= 129; count += 1) await signList(own, ['AA', 'BB']);
-  const list = await signList(own, ['cc', 'C:C', 'BB']);
+  await signNextCrl(own, ['AA']);
+  for (let count = 2; count <= 129; count += 1) await signNextCrl(own, ['AA', 'BB']);
+  const list = await signNextCrl(own, ['cc', 'C:C', 'BB']);
   assert.deepEqual([list.number, list.revoked, list.added], [130, 3, ['CC']]);
   const read = readRevocationList(list.crlFile, authority.certificatePem);
   assert.deepEqual([read.number, [...read.serials]], [130n, ['AA', 'BB', 'CC']]);
@@ -86,10 +90,11 @@ test("the CA's record of issued certificates lists all serial numbers of a host,
   for (const node of ['a', 'b', 'a']) {
     const { certificatePem } = await issueNode(authority, node);
     recordIssued(own, certificatePem);
-    if (node === 'a') serials.push(serialOf(new X509Certificate(certificatePem).serialNumber));
+    if (node === 'a')
+      serials.push(normalizeSerial(new X509Certificate(certificatePem).serialNumber));
   }
-  assert.deepEqual(issuedTo(own, 'a'), serials);
-  assert.deepEqual(issuedTo(own, 'c'), []);
+  assert.deepEqual(serialsIssuedTo(own, 'a'), serials);
+  assert.deepEqual(serialsIssuedTo(own, 'c'), []);
 });
 
 interface RevocationListFields {
@@ -107,8 +112,8 @@ async function listWith(fields: RevocationListFields): Promise<string> {
     issuer: fields.issuer ?? new x509.X509Certificate(signer.certificatePem).subject,
     thisUpdate: fields.thisUpdate ?? new Date(Date.now() - DAY_MS),
     ...(nextUpdate === null ? {} : { nextUpdate }),
-    signingAlgorithm: ALGORITHM,
-    signingKey: await importKey(signer.privateKeyPem),
+    signingAlgorithm: SIGNING_ALGORITHM,
+    signingKey: await importSigningKey(signer.privateKeyPem),
     entries: [{ serialNumber: 'AA' }],
     extensions: fields.extensions ?? [],
   });
@@ -143,7 +148,7 @@ test('an invalid CRL is refused with the reason, and the previous CRL stays in u
   });
   const other = await createAuthority();
   const tooMuch = new x509.Extension('2.5.29.28', true, Buffer.of(0x30, 0));
-  const noNumber = new x509.Extension(CRL_NUMBER, false, Buffer.of(2, 9, 1));
+  const noNumber = new x509.Extension(CRL_NUMBER_OID, false, Buffer.of(2, 9, 1));
   const cases: readonly (readonly [string, RegExp])[] = [
     ['', /not a CRL in PEM format/],
     ['x'.repeat(10_000), /not a CRL in PEM format/],
@@ -179,9 +184,9 @@ test('an invalid CRL is refused with the reason, and the previous CRL stays in u
 test('a CRL with a lower number than the one in use is refused', async () => {
   const own = authorityDirectory();
   const files = { ...(await node()), crlFile: crlFileOf(own) };
-  await signList(own, []);
+  await signNextCrl(own, []);
   const first = readFileSync(files.crlFile);
-  await signList(own, ['AA']);
+  await signNextCrl(own, ['AA']);
   const credentials = Credentials.load(files);
   writeFileSync(files.crlFile, first);
   const message = /CRL number 1, older than number 2, which is in use/;
@@ -190,11 +195,11 @@ test('a CRL with a lower number than the one in use is refused', async () => {
 });
 
 test('a CA without the CRL signing key usage cannot sign a CRL, and hosts refuse a CRL that it signed', async () => {
-  const keys = await crypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
+  const keys = await crypto.subtle.generateKey(SIGNING_ALGORITHM, true, ['sign', 'verify']);
   const old = await x509.X509CertificateGenerator.createSelfSigned({
     name: 'CN=dwcp authority',
     keys,
-    signingAlgorithm: ALGORITHM,
+    signingAlgorithm: SIGNING_ALGORITHM,
     extensions: [new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true)],
   });
   const key = await crypto.subtle.exportKey('pkcs8', keys.privateKey);
@@ -205,21 +210,23 @@ test('a CA without the CRL signing key usage cannot sign a CRL, and hosts refuse
   const own = join(directory, 'old');
   saveAuthority(own, signer);
   const told = { code: 'ERR_DWCP_IDENTITY', message: /does not allow signing CRLs/ };
-  await assert.rejects(signList(own, []), told);
+  await assert.rejects(signNextCrl(own, []), told);
   writeFileSync(crlFileOf(own), await listWith({ signer }));
   assert.throws(() => readRevocationList(crlFileOf(own), signer.certificatePem), told);
 });
 
 test('a long CRL can be read, and drops the certificates that expired over a month ago', async () => {
   const own = authorityDirectory();
-  const serials = Array.from({ length: 2600 }, (_, at) => serialOf((0x1000 + at).toString(16)));
+  const serials = Array.from({ length: 2600 }, (_, at) =>
+    normalizeSerial((0x1000 + at).toString(16)),
+  );
   const listed = () => readRevocationList(crlFileOf(own), authority.certificatePem).serials;
-  await signList(own, serials);
+  await signNextCrl(own, serials);
   const [unknown, valid, recent, ...old] = serials;
   const line = (serial = '', days = 0) =>
     `${serial} a ${new Date(Date.now() + days * DAY_MS).toISOString()}\n`;
   const lines = [line(valid, 1), line(recent, -2), ...old.map((serial) => line(serial, -40))];
   writeFileSync(join(own, 'issued'), lines.join(''));
-  await signList(own, []);
+  await signNextCrl(own, []);
   assert.deepEqual([...listed()], [unknown, valid, recent]);
 });

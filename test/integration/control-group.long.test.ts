@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { groupOf, rootOfGroups } from '../../src/hypervisors/control-group.ts';
+import { cgroupMountPoint, cgroupPathOf } from '../../src/hypervisors/control-group.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
@@ -19,7 +19,7 @@ const MEMORY = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 /** Creates a cgroup. Returns null if this user lacks permission, as in most containers. */
 function makeGroup(): string | null {
   try {
-    const group = mkdtempSync(join(rootOfGroups() ?? '/nowhere', 'dwcp-test-'));
+    const group = mkdtempSync(join(cgroupMountPoint() ?? '/nowhere', 'dwcp-test-'));
     readFileSync(join(group, 'cgroup.events'));
     return group;
   } catch {
@@ -46,13 +46,13 @@ test("VMs survive the kill of their agent's whole cgroup, and the restarted agen
     await b.migrate('moved', { to: 'a', maxDowntimeMs: 5000 }, () => {});
     await until(async () => (await a.guests()).length === 2, 'a has both');
     const before = (await a.guests()).map(({ name, pid }) => ({ name, pid }));
-    const path = groupOf(cluster.pid('a'));
+    const path = cgroupPathOf(cluster.pid('a'));
     assert.match(path ?? '', /\/dwcp-test-/);
-    for (const { pid } of before) assert.notEqual(groupOf(pid), path);
+    for (const { pid } of before) assert.notEqual(cgroupPathOf(pid), path);
 
     writeFileSync(join(group, 'cgroup.kill'), '1');
     await cluster.exited('a');
-    for (const { name, pid } of before) assert.ok(groupOf(pid) !== null, `"${name}" lives on`);
+    for (const { name, pid } of before) assert.ok(cgroupPathOf(pid) !== null, `"${name}" lives on`);
     await cluster.restart('a');
     // An agent lists a guest before the guest's first report.
     await until(

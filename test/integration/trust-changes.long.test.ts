@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { type IdentityFiles, loadNode, saveAuthority, saveNode } from '../../src/identity/files.ts';
-import { crlFileOf, signList } from '../../src/identity/revocation-signing.ts';
+import { crlFileOf, signNextCrl } from '../../src/identity/revocation-signing.ts';
 import {
   type DwcpNode,
   type GuestStatus,
@@ -39,7 +39,7 @@ before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-trust-'));
   authority = await createAuthority();
   saveAuthority(directory, authority);
-  await signList(directory, []);
+  await signNextCrl(directory, []);
   const peers: { id: string; host: string; port: number }[] = [];
   // The host with the lower id dials, so start the hosts in reverse order.
   for (const id of [...IDS].reverse()) {
@@ -148,7 +148,7 @@ test('a migration completes verified while both hosts renew their certificates a
   await renew('a');
   await renew('b');
   assert.ok(peerOf('a', 'b').connected, 'new certificates alone end no link');
-  await signList(directory, old);
+  await signNextCrl(directory, old);
   // No reload is needed, because the nodes watch their CRL files.
   for (const id of IDS) giveList(id);
   await until(
@@ -182,7 +182,7 @@ test("revoking the destination's certificate fails a running migration; the VM k
   await nodeOf('b').migrate(GUEST, { to: 'a' }).done;
   const pid = guestAt('a')?.pid;
   const session = await underway('a', 'b');
-  await signList(directory, [serialOf('b')]);
+  await signNextCrl(directory, [serialOf('b')]);
   // Give both hosts the CRL. Otherwise c could keep following a leader that the source refuses.
   giveList('a');
   giveList('c');

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
-import { checkout } from '../../src/system/checkout.ts';
 import { demoQemu } from '../../src/lab/linux-guest.ts';
+import { checkout } from '../../src/util/checkout.ts';
 
 const noKvm = await whyNoKvm(await demoQemu());
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
 import type { MigrateOptions, MigrationReceipt, StartNodeOptions } from '../../src/index.ts';
-import { firmwareGuest } from '../../src/lab/firmware-guest.ts';
+import { buildFirmwareGuest } from '../../src/lab/firmware-guest.ts';
 import { demoQemu } from '../../src/lab/linux-guest.ts';
 import { saveNodeKeys } from './node-keys.ts';
 import { TwoNodes } from './two-nodes.ts';
@@ -27,7 +27,7 @@ after(() => rmSync(directoryPath, { recursive: true }));
 const qemu = await demoQemu();
 const noKvm = await whyNoKvm(qemu);
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
-const args = await firmwareGuest(join(directoryPath, 'firmware.bin'), SIZE);
+const args = await buildFirmwareGuest(join(directoryPath, 'firmware.bin'), SIZE);
 await saveNodeKeys(directoryPath);
 
 async function withVm(t: TestContext, settings: Partial<StartNodeOptions> = {}): Promise<TwoNodes> {

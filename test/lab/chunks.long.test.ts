@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { ModePair } from '../../bench/link/mode-switch-pair.ts';
 import { withWan } from '../../src/lab/wan/wan.ts';
-import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-classifier.ts';
-import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
+import { DEFAULT_MODE_THRESHOLDS } from '../../src/protocols/link/mode-classifier.ts';
+import { DEFAULT_MODE_CHANGE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 const KIB = 2 ** 10;
@@ -18,7 +18,7 @@ it('on a slow link, uncompressed pages are sent in small chunks, even in datacen
       streams: 8,
       mode: 'datacenter',
       regionBytes: 8 * 2 ** 20,
-      rules: { ...MODE_THRESHOLDS, ...MODE_LIMITS },
+      rules: { ...DEFAULT_MODE_THRESHOLDS, ...DEFAULT_MODE_CHANGE_LIMITS },
     });
     const damage = await pair.measureDamageDuring(async () => {});
     assert.deepEqual(damage, { lostBytes: 0, doubledBytes: 0 });

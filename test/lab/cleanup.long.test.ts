@@ -5,8 +5,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
-import { checkout } from '../../src/system/checkout.ts';
 import { startWan } from '../../src/lab/wan/wan.ts';
+import { checkout } from '../../src/util/checkout.ts';
 import { until } from '../util/until.ts';
 import { namespacesLeft, processesWith } from './host-state.ts';
 

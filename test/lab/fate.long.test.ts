@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { link, type WanShape } from '../../src/lab/wan/profiles.ts';
+import { shapeWithDefaults, type WanShape } from '../../src/lab/wan/profiles.ts';
 import { type Wan, withWan } from '../../src/lab/wan/wan.ts';
 import { throwDatagrams } from './datagrams.ts';
 
@@ -28,7 +28,7 @@ function runs(numbers: readonly number[]): number {
 
 describe('an emulated network link', { skip: needsRoot }, () => {
   it('keeps packets in order despite jitter, unless reordering is turned on', LIMIT, async () => {
-    await onLink(link({ ...UNLIMITED, jitterMs: 40 }), async (wan) => {
+    await onLink(shapeWithDefaults({ ...UNLIMITED, jitterMs: 40 }), async (wan) => {
       const kept = await throwDatagrams(wan, 500);
       assert.equal(kept.length, 500);
       assert.ok(isAscending(kept));
@@ -43,7 +43,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
     'drops the same packets with the same seed, and different ones with another seed',
     LIMIT,
     async () => {
-      const shape = link({ ...UNLIMITED, lossPercent: 5 });
+      const shape = shapeWithDefaults({ ...UNLIMITED, lossPercent: 5 });
       const lostBy = (seed: number) =>
         onLink(shape, async (wan) => missing(await throwDatagrams(wan, 2000), 2000), seed);
       const first = await lostBy(7);
@@ -57,7 +57,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
     'drops consecutive packets if burst loss is configured, and single ones otherwise',
     LIMIT,
     async () => {
-      const shape = link({ ...UNLIMITED, lossPercent: 10, burstPackets: 10 });
+      const shape = shapeWithDefaults({ ...UNLIMITED, lossPercent: 10, burstPackets: 10 });
       await onLink(shape, async (wan) => {
         const lost = missing(await throwDatagrams(wan, 6000), 6000);
         const { ab } = await wan.stats();
@@ -69,7 +69,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
         const length = lost.length / runs(lost);
         assert.ok(length > 5 && length < 17, `${length} a burst`);
       });
-      await onLink(link({ ...UNLIMITED, lossPercent: 10 }), async (wan) => {
+      await onLink(shapeWithDefaults({ ...UNLIMITED, lossPercent: 10 }), async (wan) => {
         const lost = missing(await throwDatagrams(wan, 3000), 3000);
         const length = lost.length / runs(lost);
         assert.ok(length < 1.4, `${length} in a row by chance`);
@@ -80,7 +80,12 @@ describe('an emulated network link', { skip: needsRoot }, () => {
   it('does not continue a loss burst across a pause in the traffic', LIMIT, async () => {
     // A packet takes 0.1 ms, so a loss burst lasts about 1 ms. The sender pauses for 5 ms after
     // every 50 datagrams.
-    const shape = link({ ...UNLIMITED, rateBitsPerSec: 120e6, lossPercent: 40, burstPackets: 10 });
+    const shape = shapeWithDefaults({
+      ...UNLIMITED,
+      rateBitsPerSec: 120e6,
+      lossPercent: 40,
+      burstPackets: 10,
+    });
     await onLink({ ...shape, queueBytes: 2 ** 20 }, async (wan) => {
       const came = new Set(await throwDatagrams(wan, 3000));
       const before = Array.from({ length: 59 }, (_, index) => index * 50 + 49);
@@ -92,7 +97,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
   });
 
   it('drops only the configured share of the packets during a loss burst', LIMIT, async () => {
-    const shape = link({
+    const shape = shapeWithDefaults({
       ...UNLIMITED,
       lossPercent: 10,
       burstPackets: 40,
@@ -107,7 +112,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
   });
 
   it('drops packets from the tail of a full queue, and no others', LIMIT, async () => {
-    const shape = link({ rateBitsPerSec: 10, roundTripMs: 2, queueBytes: 20_000 });
+    const shape = shapeWithDefaults({ rateBitsPerSec: 10, roundTripMs: 2, queueBytes: 20_000 });
     await onLink(shape, async (wan) => {
       // The initial rate is so low that no packet leaves until all have reached the queue.
       const came = await throwDatagrams(wan, 50, 500, () => wan.set({ rateBitsPerSec: 1e6 }));
@@ -119,7 +124,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
   });
 
   it('drops all packets while it is cut, in the cut direction only', LIMIT, async () => {
-    await onLink(link(UNLIMITED), async (wan) => {
+    await onLink(shapeWithDefaults(UNLIMITED), async (wan) => {
       await wan.set({ cut: true }, 'ab');
       assert.deepEqual(await throwDatagrams(wan, 20), []);
       assert.equal((await wan.stats()).ab.cutDrops, 20);
@@ -130,7 +135,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
   });
 
   it('keeps its settings when an invalid change is refused', LIMIT, async () => {
-    await onLink(link(UNLIMITED), async (wan) => {
+    await onLink(shapeWithDefaults(UNLIMITED), async (wan) => {
       await assert.rejects(wan.set({ lossPercent: 100, roundTripMs: -1 }), /roundTripMs=-1/);
       await assert.rejects(wan.set({ lossPercent: 60, burstPackets: 1.1 }), /burstPackets/);
       assert.equal((await throwDatagrams(wan, 20)).length, 20);

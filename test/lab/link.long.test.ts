@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { measureLink, shapeMismatches } from '../../bench/lab/measure.ts';
-import { link, PROFILES, type WanProfile, type WanShape } from '../../src/lab/wan/profiles.ts';
+import {
+  PROFILES,
+  shapeWithDefaults,
+  type WanProfile,
+  type WanShape,
+} from '../../src/lab/wan/profiles.ts';
 import { type WanDirectionStats, withWan } from '../../src/lab/wan/wan.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
@@ -43,7 +48,7 @@ describe('an emulated network link', { skip: needsRoot }, () => {
     });
   }
 
-  const honest = link({ rateBitsPerSec: 20e6, roundTripMs: 60, lossPercent: 3 });
+  const honest = shapeWithDefaults({ rateBitsPerSec: 20e6, roundTripMs: 60, lossPercent: 3 });
   const lied: readonly (readonly [string, Partial<WanShape>, RegExp])[] = [
     ['10 % above its round-trip time', { roundTripMs: 66 }, /round trip/],
     ['below its round-trip time', { roundTripMs: 55 }, /round trip/],

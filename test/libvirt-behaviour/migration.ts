@@ -1,7 +1,7 @@
 /** One domain's migration, phase by phase. */
 import assert from 'node:assert/strict';
 import {
-  type BeginResult,
+  type BeginMigrationResult,
   type DomainId,
   type DomainState,
   type LibvirtConnection,
@@ -46,21 +46,22 @@ export class Migration {
   }
 
   async prepare(): Promise<void> {
-    const { xml, cookie } = await this.ask<BeginResult>((done) =>
-      this.near.begin(this.domain, FLAGS, done),
+    const { xml, cookie } = await this.ask<BeginMigrationResult>((done) =>
+      this.near.beginMigration(this.domain, FLAGS, done),
     );
     const parameters = { destination_xml: xml, migrate_uri: this.#uri };
     this.#cookie = await this.ask((done) =>
-      this.far.prepare({ parameters, cookie, flags: FLAGS }, done),
+      this.far.prepareMigration({ parameters, cookie, flags: FLAGS }, done),
     );
   }
 
   readonly perform: Call<void> = (done) => {
     const phase = { parameters: { migrate_uri: this.#uri }, cookie: this.#cookie, flags: FLAGS };
-    this.near.perform(this.domain, phase, done);
+    this.near.performMigration(this.domain, phase, done);
   };
 
-  readonly finish: Call<void> = (done) => this.far.finish(this.domain.name, FLAGS, false, done);
+  readonly finish: Call<void> = (done) =>
+    this.far.finishMigration(this.domain.name, FLAGS, false, done);
 
   ask<T = void>(call: Call<T>): Promise<T> {
     return answer(this.fixture, call);

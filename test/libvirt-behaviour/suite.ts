@@ -52,10 +52,10 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
         [true, true],
       );
       await migration.askAgain(destination, (libvirt, done) =>
-        libvirt.finish(domain.name, FLAGS, false, done),
+        libvirt.finishMigration(domain.name, FLAGS, false, done),
       );
       await migration.askAgain(source, (libvirt, done) =>
-        libvirt.confirm(domain, FLAGS, false, done),
+        libvirt.confirmMigration(domain, FLAGS, false, done),
       );
       assert.equal(await migration.state(destination), 'running');
       assert.equal(
@@ -93,7 +93,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
     async (migration, { destination }) => {
       const { name } = migration.domain;
       await assert.rejects(
-        migration.ask((done) => migration.far.finish(name, FLAGS, true, done)),
+        migration.ask((done) => migration.far.finishMigration(name, FLAGS, true, done)),
         REFUSED,
       );
       assert.equal(destination.hasQemu(name), false);
@@ -153,7 +153,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
       assert.deepEqual([await migration.hasJob(), await migration.state(source)], [false, WAITING]);
       await assert.rejects(
         migration.askAgain(source, (libvirt, done) =>
-          libvirt.confirm(migration.domain, FLAGS, false, done),
+          libvirt.confirmMigration(migration.domain, FLAGS, false, done),
         ),
         REFUSED,
       );

@@ -4,7 +4,7 @@ import { thisHost } from '../../src/cli/doctor/host.ts';
 import { probeDomains } from '../../src/cli/doctor/libvirt-domains.ts';
 
 function versionStatus(version: string): string | undefined {
-  const run = () => ({ succeeded: true, output: `Running against daemon: ${version}`, errors: '' });
+  const run = () => ({ succeeded: true, stdout: `Running against daemon: ${version}`, stderr: '' });
   const findings = probeDomains(
     { ...thisHost(), readText: () => null, access: () => 'usable', run },
     '/made-up',

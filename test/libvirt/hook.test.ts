@@ -9,7 +9,7 @@ import { libvirtDaemon } from '../../src/hypervisors/libvirt/real/daemon.ts';
 import { hookFileOf, RealHook } from '../../src/hypervisors/libvirt/real/hook.ts';
 import { refuseUnknownOverlays } from '../../src/hypervisors/libvirt/real/overlays.ts';
 import { refuseLibvirtQemu } from '../../src/hypervisors/libvirt-guest.ts';
-import type { HookQuestion } from '../../src/ports/domains.ts';
+import type { DomainStartQuery } from '../../src/ports/domains.ts';
 import { withMigrationId } from '../../src/protocols/libvirt/hook.ts';
 import { element, formatXml } from '../../src/protocols/libvirt/xml.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
@@ -33,7 +33,7 @@ async function installed(t: TestContext) {
   mkdirSync(join(root, 'etc/libvirt/qemu'), { recursive: true });
   const newHook = () => new RealHook(socket, join(root, 'data'), libvirtDaemon(socket));
   const hook = newHook();
-  const questions: HookQuestion[] = [];
+  const questions: DomainStartQuery[] = [];
   const refusal = failed(new DwcpError('ERR_DWCP_NOT_OWNER', 'not here', { hint: 'Go there.' }));
   const stop = hook.serve((question, done) => {
     questions.push(question);
@@ -113,7 +113,7 @@ test('the hook makes only writable shared images read-only between stop and rele
   const names = [image, nvram, 'nfs/disc', 'nfs/base', 'nfs-not'];
   mkdirSync(join(root, 'nfs'));
   for (const name of names) writeFileSync(join(root, name), '');
-  hook.keepOwners(UUID, [join(root, 'nfs')]);
+  hook.preserveImageOwners(UUID, [join(root, 'nfs')]);
   const source = (name: string) => element('source', { file: join(root, name), index: '1' });
   const disks = [
     [source(image), element('backingStore', {}, [source('nfs/base')])],

@@ -37,7 +37,7 @@ function afterFailedReview() {
     process: ({ pid }: ProcessId) => ({
       isAlive: () => true,
       isFrozen: () => true,
-      isAskedToEnd: () => true,
+      hasPendingSigterm: () => true,
       kill: (done: Completion<void>) => {
         killed.push(pid);
         done(succeeded(undefined));

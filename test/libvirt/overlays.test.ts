@@ -21,10 +21,13 @@ test("a known backup overlay does not block a VM's start, unless it has been mod
 
   const overlays = new RealOverlaySearch();
   overlays.search('vm', [disk]);
-  await until(() => overlays.found('vm'), 'the search ends');
-  await refuseUnknownOverlays('vm', [disk], overlays.found('vm'));
+  await until(() => overlays.lastFoundOverlays('vm'), 'the search ends');
+  await refuseUnknownOverlays('vm', [disk], overlays.lastFoundOverlays('vm'));
 
   const later = new Date(Date.now() + 5000);
   utimesSync(overlay, later, later);
-  await assert.rejects(refuseUnknownOverlays('vm', [disk], overlays.found('vm')), /is a snapshot/);
+  await assert.rejects(
+    refuseUnknownOverlays('vm', [disk], overlays.lastFoundOverlays('vm')),
+    /is a snapshot/,
+  );
 });

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { test } from 'node:test';
-import { missingRule, newStreamSocket } from '../../src/hypervisors/libvirt/real/stream-socket.ts';
+import {
+  missingAppArmorRule,
+  newStreamSocket,
+} from '../../src/hypervisors/libvirt/real/stream-socket.ts';
 
 test("the socket for a migration stream has a path that libvirt's AppArmor profile allows, and a matching URI", (t) => {
   // As long as /run/libvirt.
@@ -11,10 +14,13 @@ test("the socket for a migration stream has a path that libvirt's AppArmor profi
     const { path, uri } = newStreamSocket(run, name);
     assert.ok(path.endsWith(`.tunnelmigrate.dest.${name}`) || path.endsWith(`/${name}.pid`), path);
     assert.equal(decodeURIComponent(new URL(uri).pathname), path);
-    assert.equal(missingRule(run, name), null);
+    assert.equal(missingAppArmorRule(run, name), null);
   }
   assert.ok(newStreamSocket(run, 'n'.repeat(240)).path.length < 100);
-  assert.equal(missingRule('/run/libvirt', 'n'.repeat(64)), '/run/libvirt/qemu/dwcp/*/stream rw,');
+  assert.equal(
+    missingAppArmorRule('/run/libvirt', 'n'.repeat(64)),
+    '/run/libvirt/qemu/dwcp/*/stream rw,',
+  );
 });
 
 test('a symlink in place of the socket directory is not followed', (t) => {

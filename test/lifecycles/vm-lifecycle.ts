@@ -5,7 +5,7 @@
  */
 import { closeSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { testQemu } from '../disks/images.ts';
 import { Draw } from '../integration/faults/draw.ts';
@@ -296,7 +296,7 @@ function hasMigrationRecord({ dataDir }: Host, vm: string): boolean {
   return ['waiting', 'outgoing'].some((kind) => {
     const directory = join(dataDir, kind);
     const names = existsSync(directory) ? readdirSync(directory) : [];
-    return names.some((name) => textOf(join(directory, name)).includes(`"${vm}"`));
+    return names.some((name) => readTextOrEmpty(join(directory, name)).includes(`"${vm}"`));
   });
 }
 

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { processesWith } from '../../src/hypervisors/vmm/find-process.ts';
+import { pidsWithArgument } from '../../src/hypervisors/vmm/find-process.ts';
 import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { Status, VmModel } from './model.ts';
@@ -27,7 +27,7 @@ export function processMarker(name: string): string {
 }
 
 export function processesOf(name: string): readonly number[] {
-  return processesWith(processMarker(name));
+  return pidsWithArgument(processMarker(name));
 }
 
 /** Connects to the VM's monitor. Works only while the VM is in this data directory. */

@@ -15,7 +15,7 @@ import {
   scanDigests,
 } from '../../src/native.ts';
 import type { Digests } from '../../src/ports/memory.ts';
-import { forEachDifference, listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests, forEachDifference } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_PIECE_PAGES } from '../../src/protocols/migration/types.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
 
@@ -58,7 +58,7 @@ test('files are digested as if every page were read, and their holes stay holes'
   );
   assert.deepEqual(allocated(), before);
   for (const [at, { region, key, first, count }] of scans.entries()) {
-    assert.deepEqual(listDigests(found[at] ?? []), digestPages(region, first, count, key));
+    assert.deepEqual(expandDigests(found[at] ?? []), digestPages(region, first, count, key));
     // Now that the holes are filled, all threads have work.
     const again = await scanDigests({ region }, first, count, key);
     assert.deepEqual(differences(again, found[at] ?? []), []);
@@ -102,9 +102,9 @@ test("a process's private memory is digested, and its discarded pages are marked
   const expected = digestPages(region, 0, PAGES, DIGEST_KEY);
   const memory = { pid: process.pid, address };
   const plain = await scanDigests(memory, 0, PAGES, DIGEST_KEY);
-  assert.deepEqual(listDigests(plain), expected);
+  assert.deepEqual(expandDigests(plain), expected);
   assert.deepEqual(
-    listDigests(await scanDigests(memory, 2048, 3, DIGEST_KEY)),
+    expandDigests(await scanDigests(memory, 2048, 3, DIGEST_KEY)),
     expected.slice(8 * 2048, 8 * 2051),
   );
 
@@ -112,7 +112,7 @@ test("a process's private memory is digested, and its discarded pages are marked
   dropped.add(70);
   await dropPages(region, dropped);
   const marked = await scanDigests({ ...memory, marksDiscarded: true }, 0, PAGES, DIGEST_KEY);
-  const digests = [...new BigInt64Array(listDigests(marked).buffer).entries()];
+  const digests = [...new BigInt64Array(expandDigests(marked).buffer).entries()];
   const kept = digests.filter(([, digest]) => digest !== -1n).map(([page]) => page);
   assert.deepEqual(kept, [0, 1, 500, ...DATA.slice(3)]);
   region.close();

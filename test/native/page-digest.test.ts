@@ -13,7 +13,7 @@ import {
   fillRegion,
   pageKernels,
 } from '../../src/native.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
 import { changed, changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
 import { scanned } from '../util/scanned.ts';
@@ -96,7 +96,7 @@ test('the digests of a disk image reveal a change that preserves the CRC', async
     const image = new DiskImage(file.sizeBytes, DIGEST_KEY, file.fd);
     await image.scan(0, PAGES);
     await image.close({ flushes: false });
-    return listDigests(await image.digests(0, PAGES));
+    return expandDigests(await image.digests(0, PAGES));
   };
   await fc.assert(
     fc.asyncProperty(fc.nat(PAGES - 1), hiddenChanges, async (page, change) => {

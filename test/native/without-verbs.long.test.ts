@@ -5,7 +5,7 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { checkout } from '../../src/system/checkout.ts';
+import { checkout } from '../../src/util/checkout.ts';
 
 const FLAGS = ['-std=c++17', '-Wall', '-Wextra', '-Werror', '-Inative', '-DDWCP_WITHOUT_VERBS'];
 

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Definition } from '../../src/actors/definitions/definition.ts';
 import {
-  bootSpec,
   definitionOf,
-  diskHost,
-  maybeCoveredImages,
+  hostWithCurrentDisks,
+  maybeSnapshottedImages,
+  resolveBootSpec,
 } from '../../src/actors/vms/boot-spec.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
-import { openImages } from '../../src/protocols/vmm/open-images.ts';
+import { parseOpenImages } from '../../src/protocols/vmm/open-images.ts';
 import { image, LoggedVm, VM } from '../protocols/ownership/logged-vm.ts';
 
 type QemuSpec = Extract<VmSpec, { kind: 'qemu' }>;
@@ -32,7 +32,7 @@ const factsOf = ({ machine }: LoggedVm, self: string) => ({
 const define = (log: LoggedVm, submittedSpec: VmSpec, host = 'a') =>
   definitionOf(VM, submittedSpec, factsOf(log, host));
 const boot = (log: LoggedVm, definition: Definition, host: string) =>
-  bootSpec(VM, definition, host, factsOf(log, host)) as QemuSpec;
+  resolveBootSpec(VM, definition, host, factsOf(log, host)) as QemuSpec;
 const drive = (log: LoggedVm, definition: Definition, host: string) =>
   boot(log, definition, host).args[1];
 
@@ -41,7 +41,7 @@ test('a VM whose local disk migrated starts at its destination, from the copy, a
   const definition = define(log, spec('/a/db', 'local'));
   log.start('a', image('/a/db')).migrate('b', true).report(image('/b/db')).stop();
   for (const current of [definition, define(log, spec('/a/db', 'local'))]) {
-    assert.equal(diskHost(VM, current, factsOf(log, 'c')), 'b');
+    assert.equal(hostWithCurrentDisks(VM, current, factsOf(log, 'c')), 'b');
     assert.equal(drive(log, current, 'b'), 'if=virtio,discard=unmap,file=/b/db,format=raw');
     assert.throws(() => boot(log, current, 'a'), /last writes in \/b\/db on "b", not on "a"/);
   }
@@ -69,7 +69,7 @@ test('no host boots a shared volume after a migration copied it, even if the des
   );
   log.report(image('/b/db')).claim('c');
   assert.throws(() => boot(log, definition, 'c'), { code: 'ERR_DWCP_LOCAL_DISK' });
-  assert.equal(diskHost(VM, definition, factsOf(log, 'c')), 'b');
+  assert.equal(hostWithCurrentDisks(VM, definition, factsOf(log, 'c')), 'b');
 });
 
 test('a volume declared shared only after the VM started can be booted anywhere, as long as no migration copies it', () => {
@@ -277,7 +277,7 @@ test("QEMU's filter nodes, temporary overlays and read-only media are not report
   ].map((each, at) => ({ device: `d${at}`, inserted: { ro: false, image: each } }));
   const others = [{ device: 'cd', inserted: { ro: true, image: base } }, { device: 'empty' }, null];
   const places = { resolve: (name: string) => `/san/${name}`, sharedFiles: new Set([BASE.file]) };
-  assert.deepEqual(openImages([...answer, ...others], places), [
+  assert.deepEqual(parseOpenImages([...answer, ...others], places), [
     BASE,
     { ...OVERLAY, drive: 'd1', isShared: false },
     { ...OVERLAY, drive: 'd2', file: '/san/detached', format: '', isShared: false },
@@ -287,7 +287,7 @@ test("QEMU's filter nodes, temporary overlays and read-only media are not report
 test('a start checks the images that the VM last wrote for unknown overlays, unless disksAreCurrent was set since', () => {
   const log = new LoggedVm();
   const covered = (definition: Definition) =>
-    maybeCoveredImages(boot(log, definition, 'a'), definition, log.machine.histories.get(VM));
+    maybeSnapshottedImages(boot(log, definition, 'a'), definition, log.machine.histories.get(VM));
   const definition = define(log, spec(BASE.file, 'shared'));
   assert.deepEqual(covered(definition), []);
   log.start('a', BASE).stop();

@@ -6,26 +6,28 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dqnCost } from '../../bench/placement/dqn.ts';
 import { Lstm, trainLstm } from '../../bench/placement/lstm.ts';
-import { Evaluator } from '../../src/protocols/placement/evaluator.ts';
+import { PlacementEvaluator } from '../../src/protocols/placement/evaluator.ts';
 import { linearModel } from '../../src/protocols/placement/exact/linear-model.ts';
-import type { Problem } from '../../src/protocols/placement/problem.ts';
+import type { PlacementModel } from '../../src/protocols/placement/problem.ts';
 import { solveWithHighs } from '../../src/system/highs.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 
 /** Seven VMs crowd the first of four hosts. */
-const CROWDED: Problem = {
+const CROWDED: PlacementModel = {
   resources: [{ isTransient: true, loadWeight: 10 }],
-  hosts: [40, 12, 12, 12].map((capacity) => ({ capacity: [capacity], safety: [9] })),
+  hosts: [40, 12, 12, 12].map((capacity) => ({ capacity: [capacity], overloadThresholds: [9] })),
   vms: [1, 2, 3, 4, 5, 6, 7, 8].map((need) => {
     return { host: need === 1 ? 1 : 0, needs: [need], moveCost: need, allowed: null, service: 0 };
   }),
-  affinities: [{ type: 'apart', members: [0, 7], zones: Int32Array.of(0, 1, 2, 3), most: 1 }],
+  affinities: [
+    { type: 'apart', members: [0, 7], zones: Int32Array.of(0, 1, 2, 3), membersPerZoneMax: 1 },
+  ],
   balances: [],
-  migrationCosts: { perVm: 1, perService: 0, between: null },
+  migrationCosts: { perVm: 1, perService: 0, byHostPair: null },
 };
 
 test('HiGHS proves the same optimal cost as a brute-force search of all 65,536 placements', async () => {
-  const evaluator = new Evaluator(CROWDED);
+  const evaluator = new PlacementEvaluator(CROWDED);
   let cost = evaluator.cost;
   for (let placement = 0; placement < 4 ** 8; placement += 1) {
     for (const vm of CROWDED.vms.keys()) evaluator.move(vm, (placement >> (2 * vm)) & 3);
@@ -38,7 +40,7 @@ test('HiGHS proves the same optimal cost as a brute-force search of all 65,536 p
 test("training lowers the cost of the Q-network's placement for an overloaded host", () => {
   const [untrained, trained] = [dqnCost(CROWDED, 1, 1), dqnCost(CROWDED, 1, 1_500)];
   assert.ok(
-    trained < untrained && trained < new Evaluator(CROWDED).cost / 4,
+    trained < untrained && trained < new PlacementEvaluator(CROWDED).cost / 4,
     `${untrained} ${trained}`,
   );
 });

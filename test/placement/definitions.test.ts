@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { acceptSpec, checkImages, factsOf } from '../../src/actors/definitions/definition.ts';
+import {
+  acceptSpec,
+  checkLocalDisksCurrent,
+  factsOf,
+} from '../../src/actors/definitions/definition.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 
 function qemu(line: string, sharedDisks: readonly string[] = []): VmSpec {
@@ -37,7 +41,7 @@ test("a VM's memory size, CPU count and machine type are read from its QEMU argu
 
 test("a VM's local disks can be opened only on their host, and not if the VM has had a later owner", () => {
   const definition = { spec: qemu('-hda /d'), images: { host: 'a', epoch: 3 } };
-  checkImages('v', definition, 'a', 3);
-  assert.throws(() => checkImages('v', definition, 'b', 3), /are on "a"/);
-  assert.throws(() => checkImages('v', definition, 'a', 4), /out of date/);
+  checkLocalDisksCurrent('v', definition, 'a', 3);
+  assert.throws(() => checkLocalDisksCurrent('v', definition, 'b', 3), /are on "a"/);
+  assert.throws(() => checkLocalDisksCurrent('v', definition, 'a', 4), /out of date/);
 });

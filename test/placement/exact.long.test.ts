@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { PlanGoal } from '../../src/ports/placement.ts';
 import type { Cluster } from '../../src/protocols/placement/cluster.ts';
-import { exactTask } from '../../src/protocols/placement/exact/exact-task.ts';
+import { buildExactSolverTask } from '../../src/protocols/placement/exact/exact-task.ts';
 import { plan } from '../../src/protocols/placement/planning.ts';
 import { solveWithHighs } from '../../src/system/highs.ts';
 import { cluster, host, vm } from '../protocols/placement/scene.ts';
@@ -16,7 +16,7 @@ const vmsOf = (...sizes: readonly number[]) => ({ vms: sizes.map((gib) => vm(`v$
  */
 async function solved(goal: PlanGoal, group: Cluster) {
   const searched = plan(goal, group) ?? assert.fail();
-  const task = exactTask(goal, group, searched) ?? assert.fail();
+  const task = buildExactSolverTask(goal, group, searched) ?? assert.fail();
   const best = task.toPlan((await solveWithHighs(task.model, 600)) ?? assert.fail());
   const moved = [searched, best].map(({ steps }) =>
     steps

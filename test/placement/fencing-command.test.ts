@@ -4,7 +4,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { FENCING } from '../../src/actors/options/vm-settings.ts';
+import { FENCING_VALIDATORS } from '../../src/actors/options/vm-settings.ts';
 import { readStartTicks } from '../../src/hypervisors/process-control.ts';
 import { monitorDevice, powerOff, runFencingCommand } from '../../src/system/fencing-command.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
@@ -28,7 +28,7 @@ function run(...command: readonly string[]): Promise<void> {
 
 test('a fencing command must be an argument list with a program and the @HOST@ placeholder', () => {
   for (const input of ['off @HOST@', ['true'], ['', '@HOST@']])
-    assert.equal(FENCING.command.read(input), null);
+    assert.equal(FENCING_VALIDATORS.command.read(input), null);
 });
 
 test('a fencing command succeeds only with exit status 0', async () => {
@@ -79,15 +79,18 @@ test('a fence agent gets its options on standard input, and must confirm a power
 
 test('fence agent options that set an action or are malformed are refused, without the password in the error', () => {
   const device = { agent: 'fence_ipmilan', password: 'hunter2' };
-  assert.deepEqual(FENCING.hosts.read({ a: device }), { a: device });
+  assert.deepEqual(FENCING_VALIDATORS.hosts.read({ a: device }), { a: device });
   for (const flaw of [
     { action: 'reboot' },
     { ip: 'x\naction=off' },
     { agent: '' },
     { plug: 1.1 },
   ]) {
-    assert.throws(() => validateInput(FENCING.hosts, 'hosts', { a: { ...device, ...flaw } }), {
-      message: 'hosts is not valid',
-    });
+    assert.throws(
+      () => validateInput(FENCING_VALIDATORS.hosts, 'hosts', { a: { ...device, ...flaw } }),
+      {
+        message: 'hosts is not valid',
+      },
+    );
   }
 });

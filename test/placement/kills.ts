@@ -9,7 +9,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { waitForPlanEnd } from '../../bench/placement/agents.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
@@ -37,7 +37,7 @@ async function runGroup(): Promise<void> {
     settingsOf: (_, host) => (host === 'a' ? { migrations: { maxBandwidth: '2MiB/s' } } : {}),
   });
   const stop = async (): Promise<void> => (await starting).stop();
-  await cleanedUp(stop, async () => {
+  await withCleanUp(stop, async () => {
     const cluster = await starting;
     const guest = { memoryBytes: 2 * 2 ** 20, dirtyBytesPerSec: 2 ** 16 };
     for (const vm of VMS) await clientOf(cluster, 'a').startGuest('memory', vm, guest);

@@ -7,8 +7,8 @@ import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
 import {
   compactRun,
+  expandDigests,
   forEachDifference,
-  listDigests,
   perPageRun,
   takeRun,
   totalPageCount,
@@ -33,7 +33,7 @@ const memory: fc.Arbitrary<Digests> = fc.array(run, { minLength: PAGES }).map((r
   return taken;
 });
 const listOf = (digests: Digests): readonly bigint[] => [
-  ...new BigUint64Array(listDigests(digests).buffer),
+  ...new BigUint64Array(expandDigests(digests).buffer),
 ];
 
 test('comparing run-length digests finds the same pages as comparing the expanded lists', () => {

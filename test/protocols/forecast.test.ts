@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { NO_TRANSFER } from '../../src/actors/migration/progress.ts';
+import { EMPTY_TRANSFER_PROGRESS } from '../../src/actors/migration/progress.ts';
 import { ConfidenceEstimator } from '../../src/protocols/forecast/confidence.ts';
 import {
   estimateMigrationMs,
+  estimateTimeLeftMs,
   steadyDirtyModel,
-  timeLeftMs,
 } from '../../src/protocols/forecast/duration.ts';
 import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
 import { MigrationMeter } from '../../src/protocols/forecast/migration-meter.ts';
-import { Ar1 } from '../../src/protocols/forecast/predictors.ts';
+import { Ar1Predictor } from '../../src/protocols/forecast/predictors.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 
 const MB = 1e6;
@@ -20,9 +20,9 @@ test('a steady link is forecast at its rate, and an oscillating one at its mean'
   assert.equal(steady.forecast(), null);
   for (let sample = 0; sample < 50; sample += 1) steady.add(80 * MB);
   assert.equal(Math.round(steady.forecast()?.bytesPerSec ?? 0), 80 * MB);
-  const swinging = new Ar1();
+  const swinging = new Ar1Predictor();
   for (let sample = 0; sample < 60; sample += 1) swinging.add(sample % 2 === 0 ? 40 : 60);
-  assert.ok(Math.abs((swinging.mean(HORIZON_SAMPLES) ?? 0) - 50) < 2);
+  assert.ok(Math.abs((swinging.predictMean(HORIZON_SAMPLES) ?? 0) - 50) < 2);
 });
 
 test("after a link's rate falls to a quarter, the forecast closes half of the gap within three samples", () => {
@@ -70,7 +70,7 @@ test('the predicted duration of a migration lies within the bounds for an idle a
       dirtiedBytesAfter: dirtied,
       maxDowntimeMs,
     });
-    const bounds = timeLeftMs(bytes, bytesPerSec, dirty);
+    const bounds = estimateTimeLeftMs(bytes, bytesPerSec, dirty);
     // A guest that writes nearly as fast as the link may not converge within forty rounds.
     if (lasts === null) return assert.ok(share > 0.8);
     assert.ok(bounds !== null && lasts >= bounds.low - 1 && lasts <= bounds.high + 1);
@@ -109,7 +109,12 @@ test("three consecutive outliers reset a link's forecast to the new rate, and a 
 
 test("the migration meter distinguishes a hot set from uniform writes, and a bandwidth limit from the link's rate", () => {
   const metered = (secondRate: number, maxBandwidth: number): MigrationMeter => {
-    const sample = { ...NO_TRANSFER, totalBytes: 100 * MB, wireBytes: 110 * MB, maxBandwidth };
+    const sample = {
+      ...EMPTY_TRANSFER_PROGRESS,
+      totalBytes: 100 * MB,
+      wireBytes: 110 * MB,
+      maxBandwidth,
+    };
     const meter = new MigrationMeter({ ...sample, nowUs: 0, isCopying: true });
     meter.add({ ...sample, nowUs: 10e6, isCopying: true, dirtyBytesPerSec: MB });
     meter.add({ ...sample, nowUs: 11e6, isCopying: false, dirtyBytesPerSec: secondRate });

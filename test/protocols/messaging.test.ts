@@ -10,7 +10,7 @@ import {
   MESSAGE_BYTES_MAX,
 } from '../../src/protocols/messaging/types.ts';
 import {
-  PERIOD_US,
+  MEASUREMENT_PERIOD_US,
   WINDOW_BYTES_MAX,
   WINDOW_BYTES_MIN,
 } from '../../src/protocols/messaging/window-size.ts';
@@ -105,7 +105,7 @@ test('requests arrive in order, at most once and within the window, and each get
       if (what === 'receive') end.receive(other);
       else if (what === 'answer') end.answer();
       else if (what === 'reconnect') reconnect();
-      else if (what === 'wait') end.channel.nowUs += PERIOD_US;
+      else if (what === 'wait') end.channel.nowUs += MEASUREMENT_PERIOD_US;
       else end.ask(what);
     }
     while ([a, b].some(({ wire, unanswered }) => wire.length + unanswered.length > 0)) {

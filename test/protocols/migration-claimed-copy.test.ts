@@ -35,7 +35,14 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
     pageBytes: 4096,
     maxDowntimeMs: 1,
   } as MigrationParameters;
-  const facts = { self: 'a', to: 'b', linkIsUp: true, isRestored: true, history, isGone };
+  const facts = {
+    self: 'a',
+    to: 'b',
+    linkIsUp: true,
+    isRestoredFrozen: true,
+    history,
+    isFrozenProcessGone: isGone,
+  };
   const source = new SourceMachine({
     ...facts,
     isPostcopy,
@@ -56,7 +63,12 @@ function sourceAfter(...inputs: SourceInput[]): SourceMachine {
 function answerOfRestartedDestination(): MigrationMessage {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false };
   const begin = { type: 'arrived', record, isAlive: false } as const;
-  const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  const destination = new DestinationMachine({
+    migrationId: 'm1',
+    self: 'b',
+    from: 'a',
+    startCause: begin,
+  });
   destination.step({ type: 'start', nowUs: 0 });
   const effects = destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
   return effects.find((effect) => effect.type === 'send')?.message ?? assert.fail('no word');
@@ -67,7 +79,14 @@ test('a destination that no longer runs the VM allows a claim, but does not prov
   for (const answer of [restarted, failure('ERR_DWCP_MIGRATION_UNKNOWN')]) {
     const { copy } = sourceAfter(COMMITTED, answer);
     assert.equal(
-      claimRefusal({ self: 'a', entry, history, from: 'b', answers: () => true, copy }),
+      claimRefusal({
+        self: 'a',
+        entry,
+        history,
+        from: 'b',
+        isHostReachable: () => true,
+        frozenCopy: copy,
+      }),
       null,
     );
     assert.equal(sourceAfter(COMMITTED, answer, CLAIMED).copy, 'undecided');
@@ -122,7 +141,12 @@ test("a post-copy migration ends when its source process is gone, even if the VM
 test('a destination that restarted during post-copy does not claim to have all memory', () => {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: true };
   const begin = { type: 'arrived', record, isAlive: true } as const;
-  const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  const destination = new DestinationMachine({
+    migrationId: 'm1',
+    self: 'b',
+    from: 'a',
+    startCause: begin,
+  });
   destination.step({ type: 'start', nowUs: 0 });
   destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
   const effects = destination.step({ type: 'resumed', outcome: succeeded(REFERENCE), nowUs: 0 });
@@ -133,7 +157,12 @@ test('a destination that restarted during post-copy does not claim to have all m
 test('a restarted destination retries taking over a paused VM a limited number of times', () => {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false, isHeld: true };
   const begin = { type: 'arrived', record, isAlive: true } as const;
-  const destination = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  const destination = new DestinationMachine({
+    migrationId: 'm1',
+    self: 'b',
+    from: 'a',
+    startCause: begin,
+  });
   destination.step({ type: 'start', nowUs: 0 });
   destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
   const fails = () => destination.step({ type: 'resumed', outcome: failed(GONE), nowUs: 0 })[0];

@@ -3,10 +3,13 @@ import { describe, it } from 'node:test';
 import {
   type ConvergenceInput,
   decideConvergence,
-  ROUNDS_MAX,
+  PRECOPY_ROUNDS_MAX,
   STALLED_ROUNDS_MAX,
 } from '../../src/protocols/migration/convergence.ts';
-import { LOW_POINT_ROUNDS, RoundTrend } from '../../src/protocols/migration/ladder-trend.ts';
+import {
+  DIP_WINDOW_ROUNDS,
+  DirtyTrendTracker,
+} from '../../src/protocols/migration/ladder-trend.ts';
 
 const MB = 1e6;
 
@@ -14,7 +17,7 @@ function input(
   remaining: readonly number[],
   changes: Partial<ConvergenceInput> = {},
 ): ConvergenceInput {
-  const rounds = new RoundTrend();
+  const rounds = new DirtyTrendTracker();
   const trend = remaining.map((bytes) => rounds.add(bytes)).at(-1);
   assert.ok(trend !== undefined);
   return {
@@ -76,10 +79,12 @@ describe('the convergence decision', () => {
     assert.match(high.reason, /left only 57\.2 MiB: waiting for another dip/);
     const low = decideConvergence(input([500 * MB, 60 * MB, 250 * MB, 62 * MB], busy));
     assert.equal(low.action, 'stopAndCopy');
-    const worse = [60 * MB, ...Array.from({ length: LOW_POINT_ROUNDS }, () => 250 * MB)];
+    const worse = [60 * MB, ...Array.from({ length: DIP_WINDOW_ROUNDS }, () => 250 * MB)];
     const over = decideConvergence(input(worse, busy));
     assert.equal(over.action, 'stopAndCopy', 'the low point is too long ago');
-    const late = decideConvergence(input([60 * MB, 250 * MB], { ...busy, round: ROUNDS_MAX }));
+    const late = decideConvergence(
+      input([60 * MB, 250 * MB], { ...busy, round: PRECOPY_ROUNDS_MAX }),
+    );
     assert.equal(late.action, 'stopAndCopy');
   });
 
@@ -98,7 +103,7 @@ describe('the convergence decision', () => {
   it('reports a stall if the remaining memory shrinks too slowly to finish', () => {
     const series = [900 * MB, 700 * MB];
     assert.equal(decideConvergence(input(series)).action, 'round');
-    assert.equal(decideConvergence(input(series, { round: ROUNDS_MAX })).action, 'stalled');
+    assert.equal(decideConvergence(input(series, { round: PRECOPY_ROUNDS_MAX })).action, 'stalled');
   });
 
   it('estimates the remaining time as a range, from the link rate to the link rate minus the dirty rate', () => {

@@ -58,13 +58,18 @@ test('the migration is aborted if the destination QEMU never starts', () => {
 test('a slow destination start is abandoned only once its migration is aborted', () => {
   const { terms: parameters } = waiting();
   const begin = { type: 'asked', terms: parameters } as const;
-  const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  const machine = new DestinationMachine({
+    migrationId: 'm1',
+    self: 'b',
+    from: 'a',
+    startCause: begin,
+  });
   const step = (input: DestinationInput) => machine.step({ ...input, nowUs: 0 });
-  const progress = { type: 'incomingProgress', slow: { pid: 7 } } as const;
+  const progress = { type: 'incomingProgress', slowProcess: { pid: 7 } } as const;
   step({ type: 'start' });
   assert.deepEqual(step(progress), [{ type: 'send', after: null, message: { type: 'starting' } }]);
   step({ type: 'cancel' });
-  assert.deepEqual(step(progress), [{ type: 'abandonStart', slow: { pid: 7 } }]);
+  assert.deepEqual(step(progress), [{ type: 'abandonStart', slowProcess: { pid: 7 } }]);
 });
 
 test("a destination's reports of progress restart the source's timeout for an hour at most", () => {

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { ReturnLog, ReturnReader } from '../../src/protocols/migration/return-log.ts';
+import {
+  ReturnPathReceiver,
+  ReturnPathSendBuffer,
+} from '../../src/protocols/migration/return-log.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { advanceTo } from './migration-scenes.ts';
@@ -93,8 +96,8 @@ describe("QEMU's return path across a link failure", () => {
   const attestation = (text: string): Uint8Array => new TextEncoder().encode(text);
 
   it('delivers each byte once and in order, despite losses and retransmissions', () => {
-    const log = new ReturnLog();
-    const reader = new ReturnReader();
+    const log = new ReturnPathSendBuffer();
+    const reader = new ReturnPathReceiver();
     const received: string[] = [];
     const take = (piece: { offset: number; data: Uint8Array }): void => {
       const data = reader.take(piece);
@@ -113,9 +116,9 @@ describe("QEMU's return path across a link failure", () => {
   });
 
   it('rejects a gap, an acknowledgement of unsent bytes, and unbounded output', () => {
-    const reader = new ReturnReader();
+    const reader = new ReturnPathReceiver();
     assert.equal(reader.take({ offset: 1, data: attestation('x') }), null);
-    const log = new ReturnLog();
+    const log = new ReturnPathSendBuffer();
     assert.equal(log.acknowledge(1), false);
     const piece = new Uint8Array(65_536);
     for (let count = 0; count < 16; count += 1) assert.ok(log.append(piece) !== null);

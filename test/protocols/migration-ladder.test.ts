@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
-import { ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
+import { PRECOPY_ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
 import {
   ConvergenceLadder,
   type ConvergenceMeasure,
   type LadderDecision,
 } from '../../src/protocols/migration/ladder.ts';
-import { LOW_POINT_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
+import { DIP_WINDOW_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
@@ -63,7 +63,7 @@ function run(trace: Trace): Ending {
   let toSend = MEMORY;
   let rate = 0;
   for (let round = 1; ; round += 1) {
-    assert.ok(round <= ROUNDS_MAX + LADDER_LENGTH, 'it always ends');
+    assert.ok(round <= PRECOPY_ROUNDS_MAX + LADDER_LENGTH, 'it always ends');
     const elapsedUs = Math.max(1, Math.round((toSend / wire) * 1e6));
     const dirties = trace.dirtyBytesPerSec[round % trace.dirtyBytesPerSec.length] ?? 0;
     const dirty = dirties * speed;
@@ -177,9 +177,9 @@ describe('escalation of convergence measures', () => {
         const { decision, left, neededMs } = run(trace);
         if (decision.action !== 'stopAndCopy' || neededMs <= 8) return;
         const last = left.at(-1) ?? 0;
-        const least = Math.min(...left.slice(-LOW_POINT_ROUNDS));
+        const least = Math.min(...left.slice(-DIP_WINDOW_ROUNDS));
         const isLow = last <= least * 1.1;
-        const waited = left.length > LOW_POINT_ROUNDS;
+        const waited = left.length > DIP_WINDOW_ROUNDS;
         assert.ok(isLow || waited, left.join(' '));
       }),
       { numRuns: 2000 },
@@ -203,7 +203,7 @@ describe('escalation of convergence measures', () => {
     const breath = [900, 900, 900, 100].map((rate) => rate * MB);
     const found = run({ ...HOPELESS, dirtyBytesPerSec: breath });
     assert.equal(found.decision.action, 'stopAndCopy');
-    const lows = found.left.slice(-LOW_POINT_ROUNDS);
+    const lows = found.left.slice(-DIP_WINDOW_ROUNDS);
     assert.ok((found.left.at(-1) ?? 0) <= Math.min(...lows) * 1.1, found.left.join(' '));
     assert.deepEqual(found.helps, [], 'nothing else was needed');
   });

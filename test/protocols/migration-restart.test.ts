@@ -38,7 +38,12 @@ const READY = {
  */
 function receiving(): (input: DestinationInput) => readonly string[] {
   const begin = { type: 'asked', terms: PARAMETERS } as const;
-  const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  const machine = new DestinationMachine({
+    migrationId: 'm1',
+    self: 'b',
+    from: 'a',
+    startCause: begin,
+  });
   const step = (input: DestinationInput): readonly string[] =>
     machine.step({ ...input, nowUs: 0 }).map((effect) => {
       return effect.type === 'send' ? effect.message.type : effect.type;
@@ -180,7 +185,12 @@ describe('a memory copy that restarts from the beginning', () => {
   /** The transfer ids at which the destination listens, and to which its reply sends the source. */
   function secondAttempt(parameters: MigrationParameters) {
     const begin = { type: 'asked', terms: parameters } as const;
-    const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+    const machine = new DestinationMachine({
+      migrationId: 'm1',
+      self: 'b',
+      from: 'a',
+      startCause: begin,
+    });
     const step = (input: DestinationInput) => machine.step({ ...input, nowUs: 0 });
     step({ type: 'start' });
     step(READY);

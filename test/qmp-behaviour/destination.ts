@@ -91,6 +91,6 @@ export function destinationBehaviour(open: OpenFixture): void {
     const migration = await migrate(open(t), { ...STAYING, source: ['postcopy-ram'] });
     await migration.destination.waitForEvent('failed');
     await migration.source.waitForEvent('failed');
-    assert.equal(migration.returned?.failure, 1);
+    assert.equal(migration.returned?.failureStatus, 1);
   });
 }

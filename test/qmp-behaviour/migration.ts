@@ -1,6 +1,6 @@
 /** Two QEMUs with a relay between them, which withholds the destination's final SHUT as dwcp does. */
 import type { QmpArguments } from '../../src/ports/vmm/process.ts';
-import { ReturnPath, type ReturnPathStep } from '../../src/protocols/vmm/return-path.ts';
+import { ReturnPathFilter, type ReturnPathStep } from '../../src/protocols/vmm/return-path.ts';
 import { boot, type Client, launch } from './client.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
 
@@ -26,7 +26,7 @@ export class Migration {
   /** The destination's latest message on the return path, and the types of all messages so far. */
   returned: ReturnPathStep | null = null;
   readonly returnedTypes: Set<number> = new Set();
-  readonly #returnPath = new ReturnPath();
+  readonly #returnPath = new ReturnPathFilter();
   readonly #incomingPath: string;
   #sockets: readonly Socket[] = [];
 
@@ -72,7 +72,7 @@ export class Migration {
    * source is still waiting.
    */
   async loaded(): Promise<this> {
-    await this.source.fixture.until(() => this.returned?.loaded === true, 'no SHUT came');
+    await this.source.fixture.until(() => this.returned?.isVmLoaded === true, 'no SHUT came');
     await this.destination.waitForEvent('completed');
     return this;
   }
@@ -90,7 +90,7 @@ export class Migration {
     source.onData((bytes) => destination.write(bytes));
     destination.onData((bytes) => {
       this.returned = this.#returnPath.push(bytes);
-      const forward = Buffer.from(this.returned.forward);
+      const forward = Buffer.from(this.returned.bytesToForward);
       for (let at = 0; at < forward.length; at += 4 + forward.readUInt16BE(at + 2)) {
         this.returnedTypes.add(forward.readUInt16BE(at));
       }

@@ -17,7 +17,7 @@ import type {
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
 import type { Digests } from '../../src/ports/memory.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { DIGEST_KEY, MIB, pairUp } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
@@ -90,9 +90,9 @@ test('a VM that writes to memory migrates by zero-copy RDMA, and resumes only wh
     console.log(`guest: ${JSON.stringify(target)}`);
     assert.ok(source.directBytes > MEMORY_BYTES / 2, `${source.directBytes} bytes went directly`);
     await until(() => pair.source.counters().rdma.directStreams === 0);
-    const sent = listDigests(await ask<Digests>((done) => outgoing.digests(0, PAGES, done)));
+    const sent = expandDigests(await ask<Digests>((done) => outgoing.digests(0, PAGES, done)));
     const moved = await ask<Guest>((done) => incoming.resume(done));
-    const receivedDigests = listDigests(
+    const receivedDigests = expandDigests(
       await ask<Digests>((done) => incoming.digests(0, PAGES, done)),
     );
     assert.ok(Buffer.from(sent).equals(receivedDigests), 'what landed is what was sent');

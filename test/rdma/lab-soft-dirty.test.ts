@@ -5,7 +5,7 @@ import { closeSync, openSync, readSync } from 'node:fs';
 import { test } from 'node:test';
 import { allThreadsStopped, freeze } from '../../src/hypervisors/process-control.ts';
 import {
-  bestTracking,
+  bestTrackingBackend,
   createPageSet,
   createTracker,
   digestPages,
@@ -34,7 +34,7 @@ test(
       const { pid, address } = guest.process;
       const chosen = createTracker({ backend: 'auto', pid, address: BigInt(address), region });
       assert.equal(chosen.backend, 'soft-dirty');
-      assert.equal(bestTracking(), 'soft-dirty');
+      assert.equal(bestTrackingBackend(), 'soft-dirty');
       chosen.close();
     }),
 );

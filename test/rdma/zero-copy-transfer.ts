@@ -12,7 +12,7 @@ import {
   type NativeRegion,
 } from '../../src/native.ts';
 import type { PageReceiver, PageSendCounters, PageSender } from '../../src/ports/transport.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_KEY, type Pair, type PairOptions, pairUp } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 import { RDMA_ADDRESS } from './device.ts';
@@ -74,7 +74,7 @@ export class ZeroCopyTransfer {
     const source = Buffer.from(digestPages(this.from, 0, pages));
     assert.ok(source.equals(digestPages(this.to, 0, pages)), 'memory differs');
     const keyed = Buffer.from(digestPages(this.from, 0, pages, DIGEST_KEY));
-    assert.ok(keyed.equals(listDigests(this.receiver.digestTable()(0, pages))), 'digests differ');
+    assert.ok(keyed.equals(expandDigests(this.receiver.digestTable()(0, pages))), 'digests differ');
   }
 
   close(): void {

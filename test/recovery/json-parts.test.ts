@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { jsonParts, parseParts } from '../../src/actors/recovery/json-parts.ts';
+import { parseJsonParts, stringifyInParts } from '../../src/actors/recovery/json-parts.ts';
 import { readJson } from '../../src/util/input/json.ts';
 import { runSlice } from '../../src/util/slices.ts';
 
@@ -24,7 +24,7 @@ it('the incremental JSON writer produces the same text as JSON.stringify', () =>
     fc.constantFrom('', '  '),
     (each, levels, indent) =>
       assert.equal(
-        [...jsonParts(each, levels, indent)].join(''),
+        [...stringifyInParts(each, levels, indent)].join(''),
         JSON.stringify(each, null, indent),
       ),
   );
@@ -38,7 +38,7 @@ it('the incremental JSON parser agrees with JSON.parse, however the text is spli
     const at = (hurt?.[0] ?? 0) % sound.length;
     const text = hurt === null ? sound : sound.slice(0, at) + hurt[1] + sound.slice(at + 1);
     const parts = text.match(RegExp(`.{1,${size + 1}}`, 'gs')) ?? [];
-    const read = runSlice({ nowUs: () => 0 }, parseParts(parts, levels)).value;
+    const read = runSlice({ nowUs: () => 0 }, parseJsonParts(parts, levels)).value;
     assert.equal(JSON.stringify(read), JSON.stringify(readJson(text)));
   });
   fc.assert(property, OPTIONS);

@@ -3,17 +3,20 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { AppliedLog } from '../../src/actors/consensus/applied-log.ts';
 import { Shelf } from '../../src/actors/consensus/shelf.ts';
-import { DEFINITIONS, type Definition } from '../../src/actors/definitions/definition.ts';
+import {
+  DEFINITION_DOCUMENT_KIND,
+  type Definition,
+} from '../../src/actors/definitions/definition.ts';
 import { Drains } from '../../src/actors/placement/drains.ts';
 import { type BackupDependencies, Backups } from '../../src/actors/recovery/backups.ts';
 import { type DomainDependencies, HostDomains } from '../../src/actors/vms/domains/domains.ts';
-import { domainFacts } from '../../src/protocols/libvirt/definition.ts';
+import { vmFactsFromXml } from '../../src/protocols/libvirt/definition.ts';
 import { quotaBytes } from '../../src/protocols/ownership/quota.ts';
-import { nonceOf } from '../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../src/protocols/ownership/upgrade.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { inSlices, type Work } from '../../src/util/slices.ts';
+import { type InterruptibleWork, inSlices } from '../../src/util/slices.ts';
 import { runPlainSteps } from '../../src/util/steps.ts';
 
 const HEAD = '<domain><memory>1024</memory><vcpu>2</vcpu>';
@@ -37,7 +40,7 @@ class Host {
 
   constructor(identity: string) {
     const { applied, machine } = this;
-    machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: nonceOf('a', '1') });
+    machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: buildStartNonce('a', '1') });
     machine.apply({ type: 'upgrade', host: 'a', identity: identity.repeat(32) });
     applied.hooks().onApplied(2);
     let nowUs = 0;
@@ -58,7 +61,7 @@ class Host {
       unsafeHosts: () => [],
       lastImageEpoch: () => 0,
     };
-    this.definitions = new Shelf(this.dependencies, DEFINITIONS);
+    this.definitions = new Shelf(this.dependencies, DEFINITION_DOCUMENT_KIND);
     this.backups = new Backups(this.dependencies);
     const { definitions } = this;
     const dependencies = { definitions, ports: {}, ownership: machine };
@@ -75,7 +78,7 @@ class Host {
     );
   }
 
-  run<T>(work: Work<T>): Promise<T> {
+  run<T>(work: InterruptibleWork<T>): Promise<T> {
     return toPromise((done) => runPlainSteps(inSlices(this.dependencies.clock, work), done));
   }
 
@@ -117,8 +120,8 @@ test('5,000 domain definitions of 8 KiB fit in a cluster, and are backed up, res
   assert.deepEqual([listed.length, listed[0]?.memoryBytes], [5_000, 2 ** 20]);
   assert.ok(counts.mostInTurn < 2 * 2 ** 20, `${counts.mostInTurn} characters in one turn`);
   assert.equal(
-    host.domains.known.get('vm-4999')?.spec.xml,
-    old.domains.known.get('vm-4999')?.spec.xml,
+    host.domains.domainKnowledge.get('vm-4999')?.spec.xml,
+    old.domains.domainKnowledge.get('vm-4999')?.spec.xml,
   );
 });
 
@@ -131,7 +134,7 @@ test('each revision of a domain definition is parsed only once, even by several 
   for (const [, { spec }] of all) {
     Object.defineProperty(spec, 'xml', { get: () => assert.fail('its XML is read again') });
   }
-  assert.equal(new Shelf(host.dependencies, DEFINITIONS).all().size, 20);
+  assert.equal(new Shelf(host.dependencies, DEFINITION_DOCUMENT_KIND).all().size, 20);
   assert.equal(counts.chars, 0);
   await toPromise((done) => new Drains(host.dependencies).drain('a', done));
   assert.equal(host.domains.all(), all);
@@ -142,7 +145,7 @@ test('each revision of a domain definition is parsed only once, even by several 
   assert.deepEqual(listed.find(({ vm }) => vm === 'vm-7')?.spec.localDisks, ['/vms/70']);
   const uuidOf = (at: number): string => `00000000-0000-4000-8000-${String(at).padStart(12, '0')}`;
   assert.deepEqual(
-    [70, 7].map((at) => host.domains.known.vmOf(uuidOf(at))),
+    [70, 7].map((at) => host.domains.domainKnowledge.vmOf(uuidOf(at))),
     ['vm-7', null],
   );
 });
@@ -152,7 +155,7 @@ test("a domain's sizes are parsed wherever they appear in its XML", () => {
   const decoy = '<metadata><memory>9</memory><vcpu>9</vcpu><devices></devices></metadata>';
   const bodies = [`${sizes}<devices></devices>`, `<devices></devices>${sizes}`, decoy + sizes];
   for (const body of [...bodies, `<!-- <devices> -->${sizes}`]) {
-    const { memoryBytes, cpus } = domainFacts('vm', `<domain>${body}</domain>`);
+    const { memoryBytes, cpus } = vmFactsFromXml('vm', `<domain>${body}</domain>`);
     assert.deepEqual([memoryBytes, cpus], [4_096, 2], body);
   }
 });

@@ -6,13 +6,13 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import {
   allowNewCluster,
+  keepPeersFileUpdated,
   optionsToJoinFormerPeers,
-  storePeers,
 } from '../../src/actors/assembly/founder.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
 import { areSiblingClusters } from '../../src/protocols/consensus/introduction.ts';
-import { foreignCopyVerdict } from '../../src/protocols/ownership/custody.ts';
+import { foreignProcessVerdict } from '../../src/protocols/ownership/custody.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-founder-'));
@@ -31,7 +31,10 @@ test('a host that bootstrapped a cluster alone joins instead of bootstrapping ag
   const log = { machine: new OwnershipMachine({ initialVoters: ['a', 'b'] }), hostListeners: [] };
   const group = { voters: [], join: true };
   assert.deepEqual(await optionsToJoinFormerPeers(options), {});
-  storePeers(options, { log, peers: { list: () => formerPeers } } as unknown as SpawnedNode);
+  keepPeersFileUpdated(options, {
+    log,
+    peers: { list: () => formerPeers },
+  } as unknown as SpawnedNode);
   assert.deepEqual(await optionsToJoinFormerPeers(options), { formerPeers, group });
   const moved = { ...options, dataDir: join(dataDir, 'other') };
   const listen = { host: '', port: 7000 };
@@ -62,7 +65,7 @@ test('separate recoveries of one cluster are recognized as siblings, after any n
 
 test('a VM from another cluster is kept, unless this cluster has run it on another host', () => {
   const log = new OwnershipMachine();
-  const verdict = (vm: string) => foreignCopyVerdict('c', log.get(vm), log.histories.get(vm));
+  const verdict = (vm: string) => foreignProcessVerdict('c', log.get(vm), log.histories.get(vm));
   const run = { vm: 'web', host: 'a', epoch: 1 };
   log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) });
   log.apply({ type: 'register', ...run });

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../src/protocols/ownership/upgrade.ts';
-import { recover } from '../../src/protocols/recovery/plan.ts';
-import { absentHosts, isRecovered } from '../../src/protocols/recovery/record.ts';
+import { buildStartNonce } from '../../src/protocols/ownership/upgrade.ts';
+import { applyForcedRecovery } from '../../src/protocols/recovery/plan.ts';
+import { absentHosts, isEpochFromRecovery } from '../../src/protocols/recovery/record.ts';
 import { refusalToRecover } from '../../src/protocols/recovery/refusal.ts';
 import type { Survivor } from '../../src/protocols/recovery/survivors.ts';
 import {
   markAsUnconfirmed,
-  refusalOfUnconfirmed,
+  unconfirmedStartError,
 } from '../../src/protocols/recovery/unconfirmed.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd', 'e'];
@@ -25,7 +25,12 @@ const ON_DISK = JSON.stringify({ spec: { kind: 'qemu', sharedDisks: ['/san/vm'] 
 function logOf(...commands: readonly OwnershipCommand[]): OwnershipMachine {
   const machine = new OwnershipMachine({ initialVoters: HOSTS });
   for (const host of HOSTS) {
-    machine.apply({ type: 'begin', host, bootCount: 1, nonce: nonceOf(`dir-${host}`, '1') });
+    machine.apply({
+      type: 'begin',
+      host,
+      bootCount: 1,
+      nonce: buildStartNonce(`dir-${host}`, '1'),
+    });
   }
   machine.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) });
   machine.apply({ type: 'put', host: 'a', key: 'vm/vm', revision: 0, text: ON_DISK });
@@ -49,13 +54,13 @@ const A_TO_C: readonly OwnershipCommand[] = [
 ];
 
 function fate(machine: OwnershipMachine, ...survivors: readonly Survivor[]): string {
-  const [vm] = recover(machine, survivors, PARAMETERS).vms;
+  const [vm] = applyForcedRecovery(machine, survivors, PARAMETERS).vms;
   return `${vm?.state} ${machine.get('vm')?.owner}`;
 }
 
 it('a recovery plan keeps VMs assigned to absent hosts, with a new cluster identity and a far higher epoch', () => {
   const machine = logOf(startOn('c'));
-  recover(machine, [survivor('a'), survivor('b')], PARAMETERS);
+  applyForcedRecovery(machine, [survivor('a'), survivor('b')], PARAMETERS);
   const next = new OwnershipMachine({ initialVoters: HOSTS });
   next.beginEra(machine.encode());
   assert.equal(next.get('vm')?.owner, 'c');
@@ -63,7 +68,7 @@ it('a recovery plan keeps VMs assigned to absent hosts, with a new cluster ident
   assert.deepEqual([next.upgrade.identity, next.eraVoting.era.number], [PARAMETERS.identity, 2]);
   assert.deepEqual(next.hosts.voters(), ['a', 'b']);
   assert.deepEqual(absentHosts(next), ['c', 'd', 'e']);
-  assert.match(refusalOfUnconfirmed('vm', next)?.hint ?? '', /dwcp vm confirm vm --is-off/);
+  assert.match(unconfirmedStartError('vm', next)?.hint ?? '', /dwcp vm confirm vm --is-off/);
   next.apply({ type: 'dismiss', host: 'c', isFenced: true });
   next.apply({ type: 'join', host: 'c' });
   assert.deepEqual(absentHosts(next), ['d', 'e']);
@@ -72,13 +77,13 @@ it('a recovery plan keeps VMs assigned to absent hosts, with a new cluster ident
 it("a recovery plan trusts a running VM process over a log that lacks the migration's commit", () => {
   const machine = logOf(startOn('c'));
   assert.equal(fate(machine, survivor('a', copy(1, true)), survivor('b', copy(2))), 'running b');
-  assert.equal(refusalOfUnconfirmed('vm', machine), null);
+  assert.equal(unconfirmedStartError('vm', machine), null);
 });
 
 it('a recovery plan distrusts the recorded disk of a VM whose migration commit was lost, until its host reports', () => {
   const unreportedOn = (...commands: readonly OwnershipCommand[]) => {
     const machine = logOf(...commands);
-    recover(machine, [survivor('c', copy(2))], PARAMETERS);
+    applyForcedRecovery(machine, [survivor('c', copy(2))], PARAMETERS);
     return machine.histories.get('vm')?.unreportedOn;
   };
   assert.equal(unreportedOn(...A_TO_C.slice(0, -1)), 'c');
@@ -93,7 +98,7 @@ it('a recovery plan does not return a claimed VM to the process of its former ow
 it('a recovery plan leaves a frozen copy to the operator, unless the VM is known to have run elsewhere', () => {
   const machine = logOf(...A_TO_C);
   assert.equal(fate(machine, survivor('a', copy(1, true))), 'frozen a');
-  assert.ok(machine.list().every(isRecovered));
+  assert.ok(machine.list().every(isEpochFromRecovery));
   const ran = { type: 'ran', vm: 'vm', epoch: 2, host: 'c', images: [] } as const;
   assert.equal(fate(logOf(...A_TO_C, ran), survivor('a', copy(1, true))), 'absent c');
 });
@@ -106,7 +111,9 @@ it("a recovery plan frees a surviving host's VM only if that host knows that the
 
 it('a recovery plan counts a reinstalled host as absent', () => {
   const empty = survivor('b', { directoryId: 'new', lastTerm: 0, lastIndex: 0, appliedIndex: 0 });
-  assert.deepEqual(recover(logOf(), [survivor('a'), empty], PARAMETERS).survivors, ['a']);
+  assert.deepEqual(applyForcedRecovery(logOf(), [survivor('a'), empty], PARAMETERS).survivors, [
+    'a',
+  ]);
 });
 
 it('recovery is refused if there is a quorum, another host has a longer log, or an absent host is alive', () => {

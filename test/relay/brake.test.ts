@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { checkout } from '../../src/system/checkout.ts';
+import { checkout } from '../../src/util/checkout.ts';
 
 const ROUND_BYTES = 1e9;
 /** Bytes per millisecond. */

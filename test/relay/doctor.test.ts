@@ -17,10 +17,10 @@ function examined(files: Readonly<Record<string, string>>, hasLibvirt = true): D
   return examineLibvirt({
     ...thisHost(),
     readText: (path) => files[path] ?? null,
-    names: () => ['7'],
+    listDirectory: () => ['7'],
     access: () => (hasLibvirt ? 'usable' : 'absent'),
     isRoot: true,
-    run: () => ({ succeeded: hasLibvirt, output: 'Running against daemon: 9.0.0\n', errors: '' }),
+    run: () => ({ succeeded: hasLibvirt, stdout: 'Running against daemon: 9.0.0\n', stderr: '' }),
   });
 }
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
-import { type AskAgent, withOwnershipCheck } from '../../src/actors/relay/gate.ts';
+import { type FetchAgentOwnership, withOwnershipCheck } from '../../src/actors/relay/gate.ts';
 import type { LocalConnection, SocketAddress } from '../../src/ports/local-sockets.ts';
 import { createLocalSockets } from '../../src/transports/local-sockets.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -32,14 +32,14 @@ async function startQemu(t: TestContext, ...flags: readonly string[]): Promise<S
 }
 
 const agent =
-  (vm: string, owner: string, problem: string | null = null): AskAgent =>
+  (vm: string, owner: string, problem: string | null = null): FetchAgentOwnership =>
   () =>
     Promise.resolve({ node: 'here', group: { problem }, owners: [{ vm, owner }] });
 
 test("the relay's ownership gate refuses a VM of another host, and any VM while the log is unavailable", async (t) => {
   const place = await startQemu(t);
-  const sockets = createLocalSockets({ cache: null, uid: null, onStranger: () => {} });
-  const dial = async (ask: AskAgent): Promise<void> =>
+  const sockets = createLocalSockets({ cache: null, uid: null, onUnauthorizedPeer: () => {} });
+  const dial = async (ask: FetchAgentOwnership): Promise<void> =>
     (
       await toPromise<LocalConnection>((done) => withOwnershipCheck(sockets, ask).dial(place, done))
     ).close();
@@ -61,7 +61,7 @@ for (const [encode, flags] of [
 ] as const) {
   test(`the ownership gate checks again at the commit only if a refusal is harmless: ${encode} ${flags}`, async (t) => {
     let owners: string[] = [];
-    const gate: AskAgent = () => agent('vm1', owners.shift() ?? '')();
+    const gate: FetchAgentOwnership = () => agent('vm1', owners.shift() ?? '')();
     const pair = await startPair(
       t,
       () => {},

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { RelayLine } from '../../bench/libvirt/relay-host.ts';
-import type { AskAgent } from '../../src/actors/relay/gate.ts';
+import type { FetchAgentOwnership } from '../../src/actors/relay/gate.ts';
 import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import type { SocketAddress } from '../../src/ports/local-sockets.ts';
@@ -32,7 +32,7 @@ export async function startPair(
   t: TestContext,
   serve: (socket: Socket) => unknown,
   settings: Partial<RelaySettings> = {},
-  gated?: { readonly gate: AskAgent; readonly qemu: SocketAddress },
+  gated?: { readonly gate: FetchAgentOwnership; readonly qemu: SocketAddress },
 ): Promise<Pair> {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-relay-'));
   const [here, there, refused] = [

@@ -16,7 +16,7 @@ test("a relay's port accepts root and QEMU's user, and refuses any other user", 
   const sockets = createLocalSockets({
     cache: null,
     uid: QEMU_UID,
-    onStranger: (_, uid) => seen.push(`refused ${uid}`),
+    onUnauthorizedPeer: (_, uid) => seen.push(`refused ${uid}`),
   });
   const listener = await toPromise<{ close(): void }>((done) => {
     sockets.listen(

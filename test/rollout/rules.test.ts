@@ -7,12 +7,12 @@ import { pino } from 'pino';
 import { LinkRates } from '../../src/actors/placement/link-rates.ts';
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
-import { acceptOrder, ROLLOUTS } from '../../src/actors/rollout/forms.ts';
+import { acceptOrder, ROLLOUT_DOCUMENT_KIND } from '../../src/actors/rollout/forms.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
 import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
 import type { FlagRule } from '../../src/ports/rollout.ts';
 import { bucketOf } from '../../src/protocols/rollout/buckets.ts';
-import { evaluate } from '../../src/protocols/rollout/evaluation.ts';
+import { evaluateFlag } from '../../src/protocols/rollout/evaluation.ts';
 import { applyOrder, DEFAULT_PARAMETERS } from '../../src/protocols/rollout/orders.ts';
 import {
   type MigrationObservation,
@@ -20,7 +20,7 @@ import {
   withMigrations,
 } from '../../src/protocols/rollout/rollout.ts';
 import { evaluateStep } from '../../src/protocols/rollout/verdict.ts';
-import { OpenCalls } from '../../src/util/open-calls.ts';
+import { PendingCalls } from '../../src/util/open-calls.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 
 const flag = 'encoding-v3';
@@ -54,7 +54,7 @@ function fakeMigrations(
 test("raising a flag's percentage only adds hosts, and each host's bucket is stable", () => {
   const hosts = Array.from({ length: 2000 }, (_, at) => `host-${at}`);
   const on = (percent: number) =>
-    hosts.filter((host) => evaluate(flag, host, { percent }, null).value);
+    hosts.filter((host) => evaluateFlag(flag, host, { percent }, null).value);
   const tenth = on(10);
   assert.ok(on(5).every((host) => tenth.includes(host)));
   assert.ok(Math.abs(tenth.length - 200) < 40);
@@ -64,7 +64,7 @@ test("raising a flag's percentage only adds hosts, and each host's bucket is sta
 
 test("a flag's enabled setting overrides its host lists, which override a roll-out, which overrides the percentage", () => {
   const value = (rule: FlagRule) =>
-    evaluate(flag, 'a', rule, { ...started(), phase: 'aborted' }).value;
+    evaluateFlag(flag, 'a', rule, { ...started(), phase: 'aborted' }).value;
   assert.equal(value({ enabled: false, allow: ['a'] }), false);
   assert.equal(value({ deny: ['a'], allow: ['a'] }), false);
   assert.equal(value({ allow: ['a'] }), true);
@@ -93,8 +93,11 @@ test('a valid roll-out is read from the log completely, and an invalid one is re
     fakeMigrations(300, 1, 2),
   );
   assert.equal(rollout.moves.length, 500);
-  assert.deepEqual(ROLLOUTS.schema.parse(JSON.parse(JSON.stringify(rollout))), rollout);
-  assert.equal(ROLLOUTS.schema.safeParse({ ...rollout, step: 2 }).success, false);
+  assert.deepEqual(
+    ROLLOUT_DOCUMENT_KIND.schema.parse(JSON.parse(JSON.stringify(rollout))),
+    rollout,
+  );
+  assert.equal(ROLLOUT_DOCUMENT_KIND.schema.safeParse({ ...rollout, step: 2 }).success, false);
   assert.throws(
     () => acceptOrder({ type: 'start', flag, terms: { steps: [50, 10] } }),
     /rise to 100/,
@@ -116,7 +119,7 @@ test('the flags file is reloaded, and an invalid file leaves the flags unchanged
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-flags-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const file = join(directory, 'flags.yaml');
-  const flags = new NodeFlags('a').createFacade(new OpenCalls());
+  const flags = new NodeFlags('a').createFacade(new PendingCalls());
   const complaints: string[] = [];
   const follow = () =>
     followFlagsFile(file, flags, pino({}, { write: (line) => complaints.push(line) }));

@@ -13,7 +13,7 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join, parse } from 'node:path';
 import { after, test } from 'node:test';
-import { checkout } from '../../src/system/checkout.ts';
+import { checkout } from '../../src/util/checkout.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-ci-'));
 after(() => rmSync(directory, { recursive: true }));

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { voteIfNeeded } from '../../src/cli/setup/join.ts';
+import { becomeVoterIfNeeded } from '../../src/cli/setup/join.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 function failingOnce(code: DwcpError['code']) {
@@ -12,6 +12,6 @@ function failingOnce(code: DwcpError['code']) {
 }
 
 test('join retries its request to become a voter after a period without a leader, but not after a refusal', async () => {
-  await assert.doesNotReject(voteIfNeeded(failingOnce('ERR_DWCP_NO_QUORUM'), 'b'));
-  await assert.rejects(voteIfNeeded(failingOnce('ERR_DWCP_CONFIG'), 'b'), /refused/);
+  await assert.doesNotReject(becomeVoterIfNeeded(failingOnce('ERR_DWCP_NO_QUORUM'), 'b'));
+  await assert.rejects(becomeVoterIfNeeded(failingOnce('ERR_DWCP_CONFIG'), 'b'), /refused/);
 });

@@ -19,7 +19,7 @@ function poolFrom(xml: string, file = '/etc/libvirt/storage/pool.xml') {
   const host = {
     readText: (path: string) => files[path] ?? null,
     realPath: (path: string) => LINKS[path] ?? path,
-    names: (directory: string) =>
+    listDirectory: (directory: string) =>
       [file, ...Object.keys(LINKS)]
         .filter((path) => dirname(path) === directory)
         .map((path) => basename(path)),

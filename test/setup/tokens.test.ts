@@ -7,14 +7,18 @@ import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import type { TLSSocket } from 'node:tls';
 import fc from 'fast-check';
-import { complete } from '../../src/cli/completion.ts';
+import { completionCandidates } from '../../src/cli/completion.ts';
 import { buildProgram } from '../../src/cli/main.ts';
 import { createAuthority } from '../../src/identity/authority.ts';
 import { saveAuthority } from '../../src/identity/files.ts';
-import { invite, redeem, renew } from '../../src/identity/online/grants.ts';
-import { AuthorityService, REFUSAL_EVERY_MS } from '../../src/identity/online/service.ts';
+import {
+  createJoinSecret,
+  redeemJoinToken,
+  renewCertificate,
+} from '../../src/identity/online/grants.ts';
+import { AuthorityService, REFUSAL_INTERVAL_MIN_MS } from '../../src/identity/online/service.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
-import { signList } from '../../src/identity/revocation-signing.ts';
+import { signNextCrl } from '../../src/identity/revocation-signing.ts';
 
 const address = { host: 'fd00::1', port: 7000 };
 const TOKEN = { host: 'b', issuer: 'a', address, pin: 'ab'.repeat(32), secret: 'cd'.repeat(16) };
@@ -36,27 +40,27 @@ test('a join token grants one unused host name to one key, and only a valid memb
   const ca = mkdtempSync(join(tmpdir(), 'dwcp-grants-'));
   t.after(() => rmSync(ca, { recursive: true }));
   saveAuthority(ca, await createAuthority());
-  await signList(ca, []);
+  await signNextCrl(ca, []);
   const [yes, no] = [async () => true, async () => false];
   const request = (secret: string) => {
     const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
     const spki = publicKey.export({ type: 'spki', format: 'der' });
     return { host: 'b', secret, publicKey: spki.toString('base64') };
   };
-  const expired = await invite(ca, 'b', Date.now() - 1);
-  await assert.rejects(redeem(ca, request(expired), no), /expired on/);
-  const secret = await invite(ca, 'b', Date.now() + 600_000);
-  await assert.rejects(redeem(ca, request(expired), no), /is unknown/);
-  await assert.rejects(redeem(ca, request(secret), yes), /already has a host/);
+  const expired = await createJoinSecret(ca, 'b', Date.now() - 1);
+  await assert.rejects(redeemJoinToken(ca, request(expired), no), /expired on/);
+  const secret = await createJoinSecret(ca, 'b', Date.now() + 600_000);
+  await assert.rejects(redeemJoinToken(ca, request(expired), no), /is unknown/);
+  await assert.rejects(redeemJoinToken(ca, request(secret), yes), /already has a host/);
   const first = request(secret);
   const [pem] = await Promise.all([
-    redeem(ca, first, no),
-    assert.rejects(redeem(ca, request(secret), no), /another key/),
+    redeemJoinToken(ca, first, no),
+    assert.rejects(redeemJoinToken(ca, request(secret), no), /another key/),
   ]);
-  assert.equal(await redeem(ca, first, yes), pem);
-  await assert.rejects(renew(ca, new X509Certificate(pem), no), /not in the cluster/);
-  await redeem(ca, request(await invite(ca, 'b', Date.now() + 600_000)), no);
-  await assert.rejects(renew(ca, new X509Certificate(pem), yes), /was revoked/);
+  assert.equal(await redeemJoinToken(ca, first, yes), pem);
+  await assert.rejects(renewCertificate(ca, new X509Certificate(pem), no), /not in the cluster/);
+  await redeemJoinToken(ca, request(await createJoinSecret(ca, 'b', Date.now() + 600_000)), no);
+  await assert.rejects(renewCertificate(ca, new X509Certificate(pem), yes), /was revoked/);
 });
 
 test('rejected join tokens are answered one at a time, without delaying a valid token', async (t) => {
@@ -79,12 +83,12 @@ test('rejected join tokens are answered one at a time, without delaying a valid 
   const beganMs = performance.now();
   await Promise.all(['one', 'two', 'three', 'four', 'valid'].map(present));
   assert.deepEqual(answers, [undefined, 'unknown', 'unknown', 'unknown', 'unknown']);
-  assert.ok(performance.now() - beganMs > 2 * REFUSAL_EVERY_MS);
+  assert.ok(performance.now() - beganMs > 2 * REFUSAL_INTERVAL_MIN_MS);
 });
 
 test("shell completion offers commands, options, choices and the cluster's host and VM names", async () => {
   const after = (line: string) =>
-    complete(buildProgram(), line.split(' '), async (kind) => [`${kind}1`]);
+    completionCandidates(buildProgram(), line.split(' '), async (kind) => [`${kind}1`]);
   assert.deepEqual(await after('ini'), ['init']);
   assert.deepEqual(await after('join --li'), ['--listen']);
   assert.deepEqual(await after('cluster consensus '), ['raft', 'pbft']);

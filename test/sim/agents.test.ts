@@ -18,7 +18,7 @@ import { simBulk } from '../../sim/transport/bulk.ts';
 import { SimTcp } from '../../sim/transport/tcp.ts';
 import type { TcpEnd, TcpEvent } from '../../sim/transport/tcp-end.ts';
 import type { BulkLink, BulkStream } from '../../src/ports/transport.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 
 const SECOND_US = 1_000_000;
 
@@ -192,7 +192,10 @@ describe('bulk streams', () => {
       const sender = sending.sendPages({ ...name, region: new SimRegion(source) }, (event) => {
         assert.equal(event.type, 'batchAcked');
         acked += 1;
-        assert.deepEqual(listDigests(receiver.digestTable()(0, 200)), source.digests(0, 200, null));
+        assert.deepEqual(
+          expandDigests(receiver.digestTable()(0, 200)),
+          source.digests(0, 200, null),
+        );
       });
       const all = new SimPageSet(200);
       all.addAll();

@@ -2,7 +2,7 @@
  * Migrates one guest repeatedly, pausing agents at named steps and injecting a fault there. Which
  * copy runs is judged from the heartbeats that guests write to pipes, never from an agent's report.
  */
-import { cleanedUp } from '../../src/lab/interruption.ts';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { Draw } from '../integration/faults/draw.ts';
 import { until } from '../util/until.ts';
@@ -68,7 +68,7 @@ export async function soak(options: SoakOptions): Promise<SoakReport> {
     beats += cluster.soak.heartbeatReader.judge.spans().reduce((sum, span) => sum + span.beats, 0);
     await cluster.soak.stop();
   };
-  await cleanedUp(renew, async () => {
+  await withCleanUp(renew, async () => {
     for (const { cell, run } of plan) {
       if (performance.now() > endMs) break;
       const kept = current.cluster;

@@ -132,7 +132,13 @@ function survives(read: () => unknown): void {
 test('decoders return a value or reject the input for arbitrary bytes', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 2000 }), fc.nat(2000), (bytes, at) => {
-      const options = { file: 'f', sequence: 1, from: 0, nextBatch: 1, fileBytes: 0 };
+      const options = {
+        file: 'f',
+        sequence: 1,
+        firstBatchOffset: 0,
+        nextBatchSequence: 1,
+        fileBytes: 0,
+      };
       survives(() => readRecord(bytes, at, bytes.length, 0));
       survives(() => readBatchHeader(bytes, 1, at));
       survives(() => readSegmentHeader(bytes, identity, 'f'));

@@ -2,16 +2,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { founder } from '../../src/raft.ts';
 import type { Batch } from '../../src/storage/raft-log/formats/batch-format.ts';
-import { Replay } from '../../src/storage/raft-log/replay.ts';
+import { LogReplayer } from '../../src/storage/raft-log/replay.ts';
 
 test("replay ignores a local snapshot that the leader's snapshot superseded while it was being saved", () => {
   const { snapshot } = founder([1, 2, 3]);
-  const replay = new Replay({
+  const replay = new LogReplayer({
     last: snapshot,
     commit: 0,
     snapshot,
     compacted: null,
-    lostEnd: null,
+    lastLostPosition: null,
   });
   const records: Batch['records'] = [
     { type: 'snapshot', snapshot: { ...snapshot, index: 10, term: 1 }, replacesLog: true },

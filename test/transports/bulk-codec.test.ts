@@ -16,7 +16,7 @@ import {
 } from '../../src/native.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import type { CodecPolicy, PageReceiver, PageSendCounters } from '../../src/ports/transport.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import {
   assertEqualMemory,
   DIGEST_KEY,
@@ -307,7 +307,7 @@ class World {
     const expected = Buffer.from(digestPages(this.#from, 0, 2048));
     assert.ok(expected.equals(digestPages(this.#to, 0, 2048)), 'memory differs');
     const keyed = Buffer.from(digestPages(this.#from, 0, 2048, DIGEST_KEY));
-    assert.ok(keyed.equals(listDigests(this.#receiver.digestTable()(0, 2048))), 'digests differ');
+    assert.ok(keyed.equals(expandDigests(this.#receiver.digestTable()(0, 2048))), 'digests differ');
     return counters;
   }
 

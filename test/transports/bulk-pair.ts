@@ -22,7 +22,7 @@ import type {
   PageSendCounters,
   RefusedConnections,
 } from '../../src/ports/transport.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 
@@ -245,7 +245,7 @@ export async function transferPages(
         counters,
         sourceDigests: digests(from, count),
         receivedMemoryDigests: digests(to, count),
-        receivedDigests: listDigests(receiver.digestTable()(0, count)),
+        receivedDigests: expandDigests(receiver.digestTable()(0, count)),
         toldPages: [written.size(), writtenSince.size()] as const,
       };
       sender.close();

@@ -25,7 +25,7 @@ import {
 } from '../../src/native.ts';
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
 import type { PageSendCounters } from '../../src/ports/transport.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { openContentCache } from '../../src/transports/content-cache.ts';
 import { until } from '../util/until.ts';
 import { assertEqualMemory, MIB, type Pair, pairUp } from './bulk-pair.ts';
@@ -317,7 +317,7 @@ async function transferImage(pair: Pair, image: Buffer): Promise<PageSendCounter
         reject(event.error);
         return;
       }
-      const receivedDigests = listDigests(receiver.digestTable()(0, count));
+      const receivedDigests = expandDigests(receiver.digestTable()(0, count));
       const sourceDigests = digestPages(from, 0, count);
       const receivedMemoryDigests = digestPages(to, 0, count);
       assertEqualMemory({

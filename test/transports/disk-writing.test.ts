@@ -18,7 +18,7 @@ import {
   digestPages,
   fillRegion,
 } from '../../src/native.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
 import { MIB, type Pair, pairUp } from './bulk-pair.ts';
@@ -56,12 +56,12 @@ test('pages are written to a file that may end inside the last page, and zero pa
   assert.deepEqual(failures, []);
   const sent = Buffer.from(digestPages(from, 0, PAGES));
   assert.ok(
-    sent.equals(listDigests(receiver.digestTable()(0, PAGES))),
+    sent.equals(expandDigests(receiver.digestTable()(0, PAGES))),
     'what landed is what was sent',
   );
   const image = new DiskImage(sizeBytes, null, fd);
   await image.scan(0, PAGES);
-  const found = listDigests(await image.digests(0, PAGES - 1));
+  const found = expandDigests(await image.digests(0, PAGES - 1));
   assert.ok(sent.subarray(0, (PAGES - 1) * 8).equals(found), 'the file holds what landed');
   assert.equal(readFileSync(path).length, sizeBytes);
   assert.ok(statSync(path).blocks * 512 <= 2.5 * MIB, 'every second page is a hole');

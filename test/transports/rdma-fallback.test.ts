@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { agreedRdma, rdmaFeatures, rdmaPlan, rdmaRequired } from '../../src/actors/link/rdma.ts';
+import {
+  agreedRdma,
+  rdmaFeatures,
+  rdmaPlan,
+  requiredRdmaFeatures,
+} from '../../src/actors/link/rdma.ts';
 import type { LinkAgreement } from '../../src/protocols/link/handshake.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
@@ -59,9 +64,9 @@ const WITHOUT = { features: [] } as unknown as LinkAgreement;
 test('transport auto uses RDMA if both hosts have it, and falls back without a warning otherwise', () => {
   const plan = rdmaPlan({}, () => null);
   assert.deepEqual(rdmaFeatures(plan), ['rdma', 'rdma-windows']);
-  assert.deepEqual(rdmaRequired(plan), []);
-  const off = { wish: 'off', why: '', isZeroCopy: false };
-  const ring = { wish: 'prefer', why: '', isZeroCopy: false };
+  assert.deepEqual(requiredRdmaFeatures(plan), []);
+  const off = { policy: 'off', fallbackReason: '', isZeroCopy: false };
+  const ring = { policy: 'prefer', fallbackReason: '', isZeroCopy: false };
   assert.deepEqual(agreedRdma(plan, 'b', AGREEMENT), ring);
   const zeroCopyAgreement = { features: ['rdma', 'rdma-windows'] } as unknown as LinkAgreement;
   assert.deepEqual(agreedRdma(plan, 'b', zeroCopyAgreement), { ...ring, isZeroCopy: true });
@@ -76,9 +81,9 @@ test('transport auto uses RDMA if both hosts have it, and falls back without a w
 
 test('transport rdma reports which host lacks RDMA, and transport tcp does not look for a device', () => {
   const plan = rdmaPlan({ transport: 'rdma' }, () => null);
-  assert.match(agreedRdma(plan, 'b', WITHOUT).why, /^b offers no RDMA$/);
+  assert.match(agreedRdma(plan, 'b', WITHOUT).fallbackReason, /^b offers no RDMA$/);
   const bare = rdmaPlan({ transport: 'rdma' }, () => 'no device');
-  assert.equal(agreedRdma(bare, 'b', WITHOUT).why, 'no device');
+  assert.equal(agreedRdma(bare, 'b', WITHOUT).fallbackReason, 'no device');
   assert.equal(
     rdmaPlan({ transport: 'tcp' }, () => assert.fail('TCP looks for no device')),
     null,
@@ -95,6 +100,6 @@ test('requiring RDMA fails on a host without it, and rejects peers without it', 
       /no device/.test(error.message),
   );
   const plan = rdmaPlan(settings, () => null);
-  assert.deepEqual(rdmaRequired(plan), ['rdma']);
+  assert.deepEqual(requiredRdmaFeatures(plan), ['rdma']);
   assert.equal(agreedRdma(plan, 'b', AGREEMENT).policy, 'require');
 });

@@ -13,16 +13,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import {
-  ALGORITHM,
   type Authority,
   createAuthority,
-  importKey,
+  importSigningKey,
   issueNode,
+  SIGNING_ALGORITHM,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { saveAuthority, saveNode } from '../../src/identity/files.ts';
-import { crlFileOf, signList } from '../../src/identity/revocation-signing.ts';
-import { watchRevoked } from '../../src/identity/revocation-watch.ts';
+import { crlFileOf, signNextCrl } from '../../src/identity/revocation-signing.ts';
+import { watchRevocationFiles } from '../../src/identity/revocation-watch.ts';
 import { loadX509 } from '../../src/identity/x509.ts';
 import type { ControlEvent, ControlTransport } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
@@ -39,7 +39,7 @@ before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-revoked-'));
   authority = await createAuthority();
   saveAuthority(directory, authority);
-  await signList(directory, []);
+  await signNextCrl(directory, []);
 });
 
 after(() => rmSync(directory, { recursive: true, force: true }));
@@ -109,7 +109,7 @@ test('with an empty CRL, a connection is established and no peer is rejected', a
 
 test('a revoked certificate is rejected by both dialler and listener, and its replacement is accepted', async () => {
   const [a, b, c, next] = [await side('a'), await side('b'), await side('c'), await side('c')];
-  await signList(directory, [b.serial, c.serial]);
+  await signNextCrl(directory, [b.serial, c.serial]);
   for (const { crlFile, credentials } of [a, b]) {
     copyFileSync(crlFileOf(directory), crlFile);
     credentials.reload();
@@ -127,7 +127,7 @@ test('an established link closes on its own, with the reason, when a CRL revokes
   const [a, b, c] = [await side('a'), await side('b'), await side('c')];
   const at = await listening(b);
   const told: (DwcpError | null)[] = [];
-  const stop = watchRevoked(b.credentials, (error) => told.push(error));
+  const stop = watchRevocationFiles(b.credentials, (error) => told.push(error));
   try {
     await dialled(a, at.port, 'b');
     await dialled(c, at.port, 'b');
@@ -140,7 +140,7 @@ test('an established link closes on its own, with the reason, when a CRL revokes
     await until(() => told.length === 1);
     assert.equal(told[0]?.code, 'ERR_DWCP_IDENTITY');
     assert.equal(ofA.length, 0);
-    await signList(directory, [a.serial]);
+    await signNextCrl(directory, [a.serial]);
     replace(b.crlFile, readFileSync(crlFileOf(directory), 'utf8'));
     const why = await endOf(ofA);
     assert.equal(why?.code, 'ERR_DWCP_IDENTITY');
@@ -163,8 +163,8 @@ test('an expired CRL rejects every new connection, and the error names the CRL a
     issuer: certificate.subject,
     thisUpdate: new Date(endMs - 86_400_000),
     nextUpdate: new Date(endMs),
-    signingAlgorithm: ALGORITHM,
-    signingKey: await importKey(authority.privateKeyPem),
+    signingAlgorithm: SIGNING_ALGORITHM,
+    signingKey: await importSigningKey(authority.privateKeyPem),
     extensions: [new x509.Extension('2.5.29.20', false, Buffer.of(2, 1, 99))],
   });
   writeFileSync(b.crlFile, x509.PemConverter.encode(crl.rawData, 'X509 CRL'));

@@ -14,7 +14,7 @@ import {
 } from '../../src/native.ts';
 import type { DigestKey } from '../../src/ports/memory.ts';
 import type { CodecPolicy } from '../../src/ports/transport.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
 import { DIGEST_KEY, pairUp, someKeys } from './bulk-pair.ts';
 
@@ -61,7 +61,7 @@ async function openTransfer(t: TestContext, setting: Setting) {
     assert.ok(bytesOf(from).equals(bytesOf(to)), 'memory differs');
     const expected = digestPages(from, 0, PAGES, digestKey);
     assert.ok(
-      Buffer.from(expected).equals(listDigests(receiver.digestTable()(0, PAGES))),
+      Buffer.from(expected).equals(expandDigests(receiver.digestTable()(0, PAGES))),
       'digests differ',
     );
   };

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { threadsFor } from '../../src/transports/native-bulk.ts';
+import { defaultThreadLimit } from '../../src/transports/native-bulk.ts';
 import { until } from '../util/until.ts';
 import { assertEqualMemory, MIB, pairUp, someKeys, transferPages } from './bulk-pair.ts';
 
@@ -26,11 +26,11 @@ const hasThreads = (name: string, perEnd: number): Promise<unknown> =>
   until(() => runTimesOf(name).length === 2 * perEnd, `each end has ${perEnd} of ${name}`);
 
 test('the thread limit is all cores on a small host, and half of them, up to 16, on a large one', () => {
-  assert.deepEqual([1, 2, 4, 8, 12, 32, 128].map(threadsFor), [1, 2, 4, 4, 6, 16, 16]);
+  assert.deepEqual([1, 2, 4, 8, 12, 32, 128].map(defaultThreadLimit), [1, 2, 4, 4, 6, 16, 16]);
 });
 
 test('on 128 cores, I/O threads are started as streams are added, up to the limit', async (t) => {
-  const pair = await pairUp({ streams: 0, threads: threadsFor(128), keys: someKeys() });
+  const pair = await pairUp({ streams: 0, threads: defaultThreadLimit(128), keys: someKeys() });
   t.after(() => pair.close());
   await hasThreads('dwcp-io', 1);
   for (let streams = 1; streams <= 20; streams += 1) {

@@ -13,7 +13,7 @@ import {
   joinRegions,
 } from '../../src/native.ts';
 import type { DigestKey } from '../../src/ports/memory.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { until } from '../util/until.ts';
 import { DIGEST_KEY, dialJoined, type PairOptions, pairUp, someKeys } from './bulk-pair.ts';
 
@@ -120,7 +120,7 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
     assert.ok(bytesOf(from).equals(bytesOf(to)), 'memory differs');
     const expected = digestPages(from, 0, PAGES, digestKey);
     assert.ok(
-      Buffer.from(expected).equals(listDigests(receiver.digestTable()(0, PAGES))),
+      Buffer.from(expected).equals(expandDigests(receiver.digestTable()(0, PAGES))),
       'digests differ',
     );
   };

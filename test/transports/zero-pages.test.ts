@@ -5,7 +5,7 @@ import { writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { anonymousBytes } from '../../bench/endurance/growth.ts';
 import { createPageSet, createRegion, digestPages, joinRegions } from '../../src/native.ts';
-import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { pairUp } from './bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
@@ -50,7 +50,7 @@ test('zero pages use no memory, and their digests are updated when they change',
     pages.add(7);
     await send();
     const expected = Buffer.from(digestPages(from, 0, 16, DIGEST_KEY));
-    assert.ok(expected.equals(listDigests(receiver.digestTable()(0, 16))));
+    assert.ok(expected.equals(expandDigests(receiver.digestTable()(0, 16))));
     assert.ok(expected.equals(digestPages(to, 0, 16, DIGEST_KEY)));
   }
 });

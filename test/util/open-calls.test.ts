@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Completion, DwcpError, succeeded } from '../../src/util/errors.ts';
-import { OpenCalls } from '../../src/util/open-calls.ts';
+import { PendingCalls } from '../../src/util/open-calls.ts';
 
 const never = (): void => {};
 
 test('a pending call ends on its response, its abort signal, its time-out, or the closing of the responder', async () => {
-  const calls = new OpenCalls();
+  const calls = new PendingCalls();
   assert.equal(await calls.begin<number>((done) => done(succeeded(7))), 7);
   const controller = new AbortController();
   const aborted = calls.begin(never, { signal: controller.signal });
@@ -28,7 +28,7 @@ test('a pending call ends on its response, its abort signal, its time-out, or th
 });
 
 test('a response that arrives after its call has ended is ignored', async () => {
-  const calls = new OpenCalls();
+  const calls = new PendingCalls();
   let answer: Completion<number> = never;
   const late = calls.begin<number>(
     (done) => {
@@ -43,6 +43,6 @@ test('a response that arrives after its call has ended is ignored', async () => 
 test('a time-out beyond the range of timers does not expire at once', async () => {
   const answerLater = (done: Completion<number>) => void setTimeout(done, 10, succeeded(7));
   for (const timeoutMs of [2 ** 31, Number.POSITIVE_INFINITY]) {
-    assert.equal(await new OpenCalls().begin(answerLater, { timeoutMs }), 7);
+    assert.equal(await new PendingCalls().begin(answerLater, { timeoutMs }), 7);
   }
 });

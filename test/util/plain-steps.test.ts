@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { begin, callEach, runPlainSteps } from '../../src/util/steps.ts';
+import { callEach, runPlainSteps, startCall } from '../../src/util/steps.ts';
 
 test('steps run one after another, and the first failure stops the sequence', async () => {
   const error = new DwcpError('ERR_DWCP_STORAGE', 'full');
@@ -27,8 +27,8 @@ test('a programming error in a step is rethrown', () => {
 });
 
 test('a call started with begin() delivers its result, whether it completes before or after it is awaited', async () => {
-  const early = begin<number>((done) => done(succeeded(1)));
-  const late = begin<number>((done) => setImmediate(done, succeeded(2)));
+  const early = startCall<number>((done) => done(succeeded(1)));
+  const late = startCall<number>((done) => setImmediate(done, succeeded(2)));
   const waits = [early, late].map((steps) => toPromise((done) => runPlainSteps(steps, done)));
   assert.deepEqual(await Promise.all(waits), [1, 2]);
 });

@@ -3,7 +3,11 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { cephNameOf } from '../../src/protocols/libvirt/disks/domain-disks.ts';
 import { parseXml } from '../../src/protocols/libvirt/xml.ts';
-import { cephImageOf, cephName, displayName } from '../../src/protocols/vmm/disks/ceph-names.ts';
+import {
+  cephImageOf,
+  displayName,
+  formatRbdName,
+} from '../../src/protocols/vmm/disks/ceph-names.ts';
 
 const NAMED = {
   pool: 'vms',
@@ -34,7 +38,7 @@ test('text in one Ceph setting cannot inject another setting', () => {
   fc.assert(
     fc.property(text, text, text, (user, conf, monitors) => {
       const access = { user, conf, monitors };
-      assert.deepEqual(cephImageOf(cephName('vms/team/db', access)), { ...NAMED, ...access });
+      assert.deepEqual(cephImageOf(formatRbdName('vms/team/db', access)), { ...NAMED, ...access });
     }),
   );
 });

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { noAnswerError } from '../../src/actors/calls.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
-import { answerPeer } from '../../src/actors/volumes/comparison.ts';
+import { answerVolumeQueries } from '../../src/actors/volumes/comparison.ts';
 import {
   type AskHosts,
   answerAboutTarget,
@@ -14,10 +14,10 @@ import {
 } from '../../src/actors/volumes/target-users.ts';
 import {
   HostVolumes,
-  VOLUMES,
+  VOLUMES_FEATURE,
   type VolumesDependencies,
 } from '../../src/actors/volumes/volumes.ts';
-import { domainFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
+import { listDomainDiskFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
@@ -58,13 +58,13 @@ function hostOf(name: string): VolumeHost {
       const identity = { isDevice: true, issued: [lun], inode: null, probe: null };
       done(succeeded({ identity, probes: null, localId: file, label: '' }));
     },
-    writeProbe: (file, purpose, done) => real.writeProbe(path(file), purpose, done),
+    writeProbeToken: (file, purpose, done) => real.writeProbeToken(path(file), purpose, done),
     // Not every temporary directory has O_DIRECT.
     sample: (file, _, done) => {
       const summary = fs.readFileSync(path(file), 'utf8');
       done(succeeded({ summary, digests: [], isBlank: false, isWhole: true }));
     },
-    domainFiles: () => domainFiles(path('/run/libvirt/libvirt-sock')),
+    domainFiles: () => listDomainDiskFiles(path('/run/libvirt/libvirt-sock')),
   };
 }
 
@@ -100,11 +100,11 @@ function startCluster() {
     done(succeeded({ ok: true }));
   };
   const tell = (call: { peer: string; request: unknown; done: Completion<unknown> }): string => {
-    runSteps(real.clock, answerPeer(hostOf(call.peer), call.request), call.done);
+    runSteps(real.clock, answerVolumeQueries(hostOf(call.peer), call.request), call.done);
     return 'accepted';
   };
   const on = (self: string): HostVolumes => {
-    const links = { featuresOf: () => [VOLUMES] };
+    const links = { featuresOf: () => [VOLUMES_FEATURE] };
     const random = { bytes: () => [] };
     const dependencies = {
       self,

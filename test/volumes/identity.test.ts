@@ -5,17 +5,17 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
-import { issuedNames } from '../../src/hypervisors/vmm/volumes/devices.ts';
+import { uniqueDeviceNames } from '../../src/hypervisors/vmm/volumes/devices.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
-import { findVolume, identify } from '../../src/hypervisors/vmm/volumes/inspect.ts';
+import { findVolume, identifyVolumes } from '../../src/hypervisors/vmm/volumes/inspect.ts';
 import { KeyedSerialQueue } from '../../src/hypervisors/vmm/volumes/keyed-serial-queue.ts';
 import type { ImageRecord } from '../../src/ports/vmm/disk-images.ts';
 import type { FoundVolume, ProbePurpose, VolumeIdentity } from '../../src/ports/volumes.ts';
 import {
   areComparable,
   compareVolumeIdentity,
-  mayHold,
-  needsRenewal,
+  mayBeUsedVolume,
+  needsIdentityRenewal,
   overlaps,
 } from '../../src/protocols/volumes/identity.ts';
 import { isUnchangedFormerDevice } from '../../src/protocols/volumes/overwrite.ts';
@@ -37,7 +37,9 @@ function write(name: string, text = 'data'): string {
 }
 
 async function probe(name: string, purpose: ProbePurpose = 'log'): Promise<VolumeIdentity> {
-  return (await run(identify(host, [join(root, name)], purpose)))[0]?.identity ?? assert.fail();
+  return (
+    (await run(identifyVolumes(host, [join(root, name)], purpose)))[0]?.identity ?? assert.fail()
+  );
 }
 
 test('a marker (probe) file identifies an image under any path, and does not match a copy of its directory', async () => {
@@ -72,17 +74,17 @@ test("concurrent dry runs keep each other's probes, and never displace the probe
 
 test('a deleted probe file needs renewal for its own image, but not for a different file', async () => {
   const identity = await probe(write('e.raw'));
-  assert.equal(needsRenewal(identity, await find('e.raw')), false);
+  assert.equal(needsIdentityRenewal(identity, await find('e.raw')), false);
   fs.rmSync(join(root, '.e.raw.dwcp'));
-  assert.equal(needsRenewal(identity, await find('e.raw')), true);
-  assert.equal(needsRenewal(identity, await find(write('f.raw'))), false);
+  assert.equal(needsIdentityRenewal(identity, await find('e.raw')), true);
+  assert.equal(needsIdentityRenewal(identity, await find(write('f.raw'))), false);
 });
 
 test('without inodes, a probe is renewed while the path leads to the same file', async () => {
   const identity = { ...(await probe(write('g.raw'))), inode: null, probe: 'deleted' };
   const found = await find('g.raw');
   assert.deepEqual(
-    [found?.localId, 'other'].map((id) => needsRenewal(identity, found, id)),
+    [found?.localId, 'other'].map((id) => needsIdentityRenewal(identity, found, id)),
     [true, false],
   );
 });
@@ -92,7 +94,7 @@ test('a matching inode number without a birth time is overruled by a different p
   const used = { ...own, inode: { number: own.inode?.number ?? '', bornNs: null } };
   const found = (await find('h.raw')) ?? assert.fail();
   const verdicts = [own.probe, 'other', null].map((probe) =>
-    mayHold(found, { ...used, probe }, true),
+    mayBeUsedVolume(found, { ...used, probe }, true),
   );
   assert.deepEqual(verdicts, [true, false, true]);
 });
@@ -132,7 +134,7 @@ async function device(name: string, attributes: object, ...lower: string[]): Pro
   fs.mkdirSync(join(root, name, 'slaves'), { recursive: true });
   for (const [at, each] of lower.entries())
     fs.symlinkSync(join(root, each), join(root, name, `slaves/${at}`));
-  const issued = await issuedNames(join(root, name), root);
+  const issued = await uniqueDeviceNames(join(root, name), root);
   const identity = { isDevice: true, issued, inode: null, probe: null };
   return { identity, probes: null, localId: name, label: '' };
 }

@@ -6,7 +6,7 @@ import { mkdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AgentStatus } from '../../../src/agent/admin/status-wire.ts';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
-import { cleanedUp } from '../../../src/lab/interruption.ts';
+import { withCleanUp } from '../../../src/lab/interruption.ts';
 import { until } from '../../until.ts';
 import { type AgentConnection, configureAgent, connectAgent, type Settings } from './agent.ts';
 import { buildDomain, type DomainPlan, serialFile, serialOutput } from './domains.ts';
@@ -62,7 +62,7 @@ export async function withLibvirtCluster<T>(
   work: (lab: LibvirtCluster) => Promise<T>,
 ): Promise<T> {
   const lab = new LibvirtCluster(options);
-  return await cleanedUp(
+  return await withCleanUp(
     () => lab.stop(),
     async () => work(await lab.start()),
   );

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { checkout } from '../../../src/system/checkout.ts';
+import { checkout } from '../../../src/util/checkout.ts';
 import { type LabHost, SOCKET } from './host.ts';
 import { mountedPath, SOURCES } from './software.ts';
 

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { checkout } from '../../../src/system/checkout.ts';
+import { checkout } from '../../../src/util/checkout.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 
 export type Release = 12 | 13;

@@ -2,7 +2,7 @@
  * Compares the estimated durations of migrations with the real ones. Plans estimate before a
  * migration, and the web UI during it.
  */
-import { MigrationStoryBuilder } from '../../../src/agent/web-ui/migration-story.ts';
+import { MigrationSummarizer } from '../../../src/agent/web-ui/migration-story.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../../src/api.ts';
 import type { Interval, PlannedMove } from '../../../src/ports/placement.ts';
 import type { BenchResult } from '../../document.ts';
@@ -46,7 +46,7 @@ export class Estimates {
   async watch<T>(
     migrate: (onProgress: (progress: MigrationProgress) => void) => Promise<T>,
   ): Promise<T> {
-    const storyBuilder = new MigrationStoryBuilder();
+    const storyBuilder = new MigrationSummarizer();
     let shown: Interval | undefined;
     const receipt = await migrate((progress) => {
       const status = { ...progress, ...UNDER_WAY };

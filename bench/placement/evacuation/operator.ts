@@ -1,6 +1,6 @@
 /** The part of `bench evacuate` that runs on host a: starts the agents and the guests, and measures. */
 import { startDemoCluster } from '../../../src/lab/cluster.ts';
-import { cleanedUp } from '../../../src/lab/interruption.ts';
+import { withCleanUp } from '../../../src/lab/interruption.ts';
 import { sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
 import { formatRate } from '../../../src/util/units.ts';
 import { clientOf, linked } from '../../cluster.ts';
@@ -52,7 +52,7 @@ const cluster = await startDemoCluster({
   settingsOf: (_, site) => ({ labels: { site } }),
 });
 
-await cleanedUp(cluster.stop, async () => {
+await withCleanUp(cluster.stop, async () => {
   await linked(cluster);
   for (const [at, { pattern, ...guest }] of guests.entries()) {
     await clientOf(cluster, 'a').startGuest('memory', `${pattern}.${at}`, guest);

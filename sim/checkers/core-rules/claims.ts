@@ -1,7 +1,10 @@
 /** What an operator's claim may take, and what becomes of the copies that hosts still have. */
 import { needsOperatorChoice } from '../../../src/protocols/migration/source/claimed-copy.ts';
 import type { FrozenCopy } from '../../../src/protocols/ownership/claim.ts';
-import { copyVerdict, foreignCopyVerdict } from '../../../src/protocols/ownership/custody.ts';
+import {
+  foreignProcessVerdict,
+  localProcessVerdict,
+} from '../../../src/protocols/ownership/custody.ts';
 import {
   Claim,
   type ClaimEffect,
@@ -21,10 +24,10 @@ function claimOn(
 ): Claim {
   const { vm, log } = fixture;
   return new Claim(
-    { vm, operator: 'ada', from: OWNER, choice: null, untilUs: 1, ...request },
+    { vm, operator: 'ada', from: OWNER, frozenCopyChoice: null, linkDownDeadlineUs: 1, ...request },
     {
       self: SELF,
-      answers: () => false,
+      isHostReachable: () => false,
       entry: () => log.get(vm),
       history: () => log.histories.get(vm),
       guest: () => undefined,
@@ -68,7 +71,7 @@ export const CLAIM_RULES: CoreRules = {
     const waits = (claim: Claim): boolean => has(claim.step(IMMEDIATE_REVIEW), 'awaitOwner');
     let isLinked = true;
     const [late, answered, overtaken] = [OWNER, OWNER, null].map((from) =>
-      claimOn(fixture, { from }, { answers: () => isLinked }),
+      claimOn(fixture, { from }, { isHostReachable: () => isLinked }),
     ) as [Claim, Claim, Claim];
     fixture.expect(
       [late, answered, overtaken].every(waits),
@@ -106,7 +109,7 @@ export const CLAIM_RULES: CoreRules = {
       proposes(claimOn(fixture, { from: THIRD })),
       'a claim that names the owner is refused',
     );
-    const linked = claimOn(fixture, { from: null }, { answers: (host) => host === OWNER });
+    const linked = claimOn(fixture, { from: null }, { isHostReachable: (host) => host === OWNER });
     fixture.expect(!proposes(linked), "a link counts as the earlier owner's answer");
     linked.step({ type: 'formerOwnerHeard' });
     fixture.expect(proposes(linked), "the earlier owner's answer is ignored");
@@ -132,7 +135,7 @@ export const CLAIM_RULES: CoreRules = {
     );
     const earlier = { migrationId: 'earlier', copy: 'last' } as const;
     const known = { ...leaveCopy(fixture, 'last'), source: () => earlier };
-    const alive = claimOn(fixture, {}, { ...known, answers: () => true });
+    const alive = claimOn(fixture, {}, { ...known, isHostReachable: () => true });
     fixture.expect(
       !has(alive.step(IMMEDIATE_REVIEW), 'propose'),
       "an earlier migration's copy outranks a live owner",
@@ -156,38 +159,40 @@ export const CLAIM_RULES: CoreRules = {
       const known = leaveCopy(fixture, copy);
       if (hasRun) fixture.accepts(fixture.ran('/disk'));
       const isTaken = has(
-        claimOn(fixture, {}, { ...known, answers: () => true }).step(IMMEDIATE_REVIEW),
+        claimOn(fixture, {}, { ...known, isHostReachable: () => true }).step(IMMEDIATE_REVIEW),
         'propose',
       );
       fixture.expect(
         isTaken === (copy === 'last' || copy === 'abandoned'),
         `copy ${copy}, live owner: claimed is ${isTaken}`,
       );
-      const found = copyOutcomeOf(complete(fixture, claimOn(fixture, { choice }, known)));
+      const found = copyOutcomeOf(
+        complete(fixture, claimOn(fixture, { frozenCopyChoice: choice }, known)),
+      );
       fixture.expect(found === fate, `copy ${copy}, choice ${choice}: ${found} instead of ${fate}`);
     }
     const fixture = fresh();
     const known = leaveCopy(fixture, 'undecided');
-    const [first] = complete(fixture, claimOn(fixture, { choice: 'discard' }, known));
+    const [first] = complete(fixture, claimOn(fixture, { frozenCopyChoice: 'discard' }, known));
     fixture.expect(first?.type === 'discardCopy', 'a discarded copy outlives the claim');
     for (const [choice, type] of [
       [null, 'finish'],
       ['resume', 'tellSource'],
       ['discard', 'discardCopy'],
     ] as const) {
-      const [effect] = claimOn(fixture, { choice }, known).step(IMMEDIATE_REVIEW);
+      const [effect] = claimOn(fixture, { frozenCopyChoice: choice }, known).step(IMMEDIATE_REVIEW);
       fixture.expect(effect?.type === type, `the choice ${choice} leads to ${effect?.type}`);
     }
   },
   'a-source-asks-before-it-resumes': (fresh) => {
     const fixture = fresh();
     fixture.accepts(fixture.ran('/disk'));
-    const options = { terms: fixture.run, isGone: false };
+    const options = { terms: fixture.run, isFrozenProcessGone: false };
     fixture.accepts(fixture.switchOver());
     const source = {
-      history: fixture.log.histories.get(fixture.vm),
+      vmHistory: fixture.log.histories.get(fixture.vm),
       options,
-      mayResume: false,
+      mayResumeFrozenCopy: false,
       hasNeverRunAtDestination: false,
     };
     const asks = needsOperatorChoice(
@@ -201,8 +206,8 @@ export const CLAIM_RULES: CoreRules = {
     const copy = { ...fixture.run, isUnlogged: false };
     const expect = (verdict: string, when: string): void => {
       const history = log.histories.get(vm);
-      const own = copyVerdict(copy, log.get(vm), history?.lastEpoch ?? 0);
-      const foreign = foreignCopyVerdict(OWNER, log.get(vm), history);
+      const own = localProcessVerdict(copy, log.get(vm), history?.lastEpoch ?? 0);
+      const foreign = foreignProcessVerdict(OWNER, log.get(vm), history);
       fixture.expect(
         own === verdict && foreign === verdict,
         `${when}: ${own} and ${foreign} instead of ${verdict}`,

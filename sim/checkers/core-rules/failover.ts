@@ -3,8 +3,13 @@
 import { EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
-import { COMMAND_FAILED } from '../../../src/protocols/vms/host-fencer.ts';
-import { DropCopies, FenceForPeer, Takeover, Vouch } from '../../../src/protocols/vms/takeover.ts';
+import { FENCING_FAILED_CODE } from '../../../src/protocols/vms/host-fencer.ts';
+import {
+  AttestFencing,
+  DropCopies,
+  FenceForPeer,
+  Takeover,
+} from '../../../src/protocols/vms/takeover.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
 import {
   type CoreFixture,
@@ -53,7 +58,7 @@ export const FAILOVER_RULES: CoreRules = {
     const { vm, known } = fixture;
     const helped = fixture.perform(new FenceForPeer(vm, known)).steps;
     fixture.expect(helped === 'catchUp fenceOwner', `a helper's steps are: ${helped}`);
-    const vouched = fixture.perform(new Vouch(vm, THIRD, known)).steps;
+    const vouched = fixture.perform(new AttestFencing(vm, THIRD, known)).steps;
     fixture.expect(vouched === 'catchUp fenceOwner propose', `a voter's steps are: ${vouched}`);
     fixture.expect(
       fixture.perform(new DropCopies(vm, known)).steps === '',
@@ -92,7 +97,7 @@ export const FAILOVER_RULES: CoreRules = {
     }
   },
   'a-takeover-needs-its-proof': (fresh) => {
-    for (const code of [COMMAND_FAILED, 'ERR_DWCP_NOT_OWNER'] as const) {
+    for (const code of [FENCING_FAILED_CODE, 'ERR_DWCP_NOT_OWNER'] as const) {
       const fixture = fresh();
       const { actions } = fixture.perform(new Takeover(fixture.vm, fixture.known), ({ type }) =>
         type === 'fenceOwner' ? failure(code) : undefined,
@@ -100,7 +105,7 @@ export const FAILOVER_RULES: CoreRules = {
       const asksPeer = actions.some((action) => action.type === 'fenceOwner' && action.by);
       fixture.expect(!has(actions, 'propose'), 'it claims although nobody has fenced');
       fixture.expect(
-        asksPeer === (code === COMMAND_FAILED && !fixture.isPbft),
+        asksPeer === (code === FENCING_FAILED_CODE && !fixture.isPbft),
         `after ${code}, it asks a peer: ${asksPeer}`,
       );
     }
@@ -167,7 +172,7 @@ export const FAILOVER_RULES: CoreRules = {
     const queue = newQueue();
     fixture.expect(tried(queue) === vm, 'the urgent VM is not first');
     fixture.expect(tried(queue) === '', 'two rounds run at once');
-    queue.step({ type: 'tried', vm, outcome: failed(failure(COMMAND_FAILED).error) });
+    queue.step({ type: 'tried', vm, outcome: failed(failure(FENCING_FAILED_CODE).error) });
     const rounds = Array.from({ length: 10 }, () => tried(queue));
     fixture.expect(
       rounds[0] === '' && rounds.includes(vm),

@@ -2,7 +2,7 @@
 import type { GroupView } from '../../../src/api.ts';
 import type { FenceDevice, Fencing } from '../../../src/ports/vms.ts';
 import {
-  COMMAND_FAILED,
+  FENCING_FAILED_CODE,
   HostFencer,
   type HostFencerEffect,
 } from '../../../src/protocols/vms/host-fencer.ts';
@@ -145,7 +145,7 @@ export const FENCING_RULES: CoreRules = {
     const isRefused =
       answer?.type === 'answer' &&
       !answer.outcome.ok &&
-      answer.outcome.error.code === COMMAND_FAILED;
+      answer.outcome.error.code === FENCING_FAILED_CODE;
     fixture.expect(
       isRefused && !hasFencingEffect(death.proveAfter(0)),
       'a failed command is not reported as such',

@@ -3,9 +3,9 @@
  * that race directly, on a scratch copy of a state that the log has reached.
  */
 import type { GroupView } from '../../../src/api.ts';
-import type { Ending } from '../../../src/ports/ownership/wanted.ts';
+import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
 import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 import {
   type Cluster,
   EMPTY_HOST,
@@ -53,7 +53,7 @@ export class CoreFixture extends LogFixture {
     this.bootOwner();
     this.restartOn(OWNER);
     this.accepts({ type: 'ran', ...this.run, images: [] });
-    this.log.wanted.forget(vm);
+    this.log.wantedStates.forget(vm);
     this.log.histories.onHostStarted(this.log.histories.get(vm)?.claimedFrom ?? '');
     const { cluster: _, ...group } = real.group();
     const consensus = { ...group.consensus, engine: this.log.eraVoting.era.engine };
@@ -73,9 +73,9 @@ export class CoreFixture extends LogFixture {
       hasAutostart: () => false,
       canFailOver: (name) => name === vm,
       bootId: 'this boot',
-      pendingEnds: () => new Map(),
+      unloggedRunEnds: () => new Map(),
       hasProcess: () => false,
-      isOpening: () => false,
+      isStartingOrAdopting: () => false,
       isDefined: (name) => name === vm,
       specOf: () => null,
       disksOf: () => [],
@@ -88,7 +88,12 @@ export class CoreFixture extends LogFixture {
   /** The agent of `OWNER` starts. */
   bootOwner(): void {
     const bootCount = (this.log.bootOf(OWNER)?.bootCount ?? 0) + 1;
-    this.accepts({ type: 'begin', host: OWNER, bootCount, nonce: nonceOf('0', `${bootCount}`) });
+    this.accepts({
+      type: 'begin',
+      host: OWNER,
+      bootCount,
+      nonce: buildStartNonce('0', `${bootCount}`),
+    });
   }
 
   /** The VM gets a new epoch on `host`. */
@@ -97,7 +102,7 @@ export class CoreFixture extends LogFixture {
     this.accepts({ type: 'register', vm: this.vm, host });
   }
 
-  end(ending: Ending): void {
+  end(ending: RunEnding): void {
     this.accepts({ type: 'ended', ...this.run, ending, bootId: this.known.bootId });
   }
 

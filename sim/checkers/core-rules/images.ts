@@ -1,12 +1,12 @@
 /** What a host's image records must say at each step of a copy, and which images it may boot or overwrite. */
-import { bootSpec, definitionOf } from '../../../src/actors/vms/boot-spec.ts';
+import { definitionOf, resolveBootSpec } from '../../../src/actors/vms/boot-spec.ts';
 import { RecordIndex } from '../../../src/hypervisors/vmm/disks/images/record-index.ts';
 import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import type {
   FoundImage,
-  ImageFacts,
+  ImageFileQueries,
   ImageRecord,
-  Target,
+  TargetImage,
 } from '../../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../../src/ports/vmm/disk-parameters.ts';
 import {
@@ -55,7 +55,7 @@ class DurableFiles extends SimRecordFiles {
 /** A host with one image, and the shipped records of it. */
 class Image {
   readonly texts = new DurableFiles();
-  readonly files: ImageFacts;
+  readonly files: ImageFileQueries;
   readonly records: ImageRecords;
   readonly migration: Pick<ImageRecord, 'vm' | 'epoch' | 'migrationId'>;
   found: FoundImage = {
@@ -77,7 +77,7 @@ class Image {
       writtenMs: () => this.found.writtenMs,
       inodeOf: () => null,
       isOnNetworkStorage: () => false,
-      pathObstacle: () => null,
+      whyCannotCreate: () => null,
       freeSpaceFor: () => ({ fileSystem: 1, directory: '/', freeBytes: GIB, sizeBytes: GIB }),
     };
     const index = new RecordIndex();
@@ -108,7 +108,7 @@ class Image {
   }
 
   /** The image as the target of a migration that begins `later` epochs after the departure. Null if it is refused. */
-  target(later = 1, disk: Partial<CopiedDisk> = {}): Target | null {
+  target(later = 1, disk: Partial<CopiedDisk> = {}): TargetImage | null {
     const { vm, epoch } = this.migration;
     const incoming = {
       disk: { ...DISK, recordedEpoch: epoch, ...disk },
@@ -116,7 +116,7 @@ class Image {
       hasMedium: false,
     };
     const arrival = { ...this, vm, epoch: epoch + later, evidence: new Map([[FILE, EVIDENCE]]) };
-    let target: Target | undefined;
+    let target: TargetImage | undefined;
     refuses(() => ([target] = chooseTargets([incoming], arrival)));
     return target ?? null;
   }
@@ -217,7 +217,9 @@ export const IMAGE_RULES: CoreRules = {
     const definition = definitionOf(vm, { ...spec, disksAreCurrent: true }, facts);
     const fileOn = (self: string): string | undefined => {
       let booted = '';
-      refuses(() => (booted = JSON.stringify(bootSpec(vm, definition, self, { ...facts, self }))));
+      refuses(
+        () => (booted = JSON.stringify(resolveBootSpec(vm, definition, self, { ...facts, self }))),
+      );
       return /file=([^,]+)/.exec(booted)?.[1];
     };
     const expect = (host: string | null, file: string, when: string): void => {

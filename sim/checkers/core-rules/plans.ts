@@ -3,9 +3,9 @@ import { NO_RULES, type PlanGoal, type PlannedMove } from '../../../src/ports/pl
 import type { Cluster, HostFacts } from '../../../src/protocols/placement/cluster.ts';
 import {
   type HeldMigration,
+  MigrationOrderHandler,
+  type OrderDependencies,
   type OrderedMigration,
-  Orders,
-  type SourceKnowledge,
 } from '../../../src/protocols/placement/plans/orders.ts';
 import type { PlannedMigrationReport } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { PlanTable, searchPlan } from '../../../src/protocols/placement/plans/plan-table.ts';
@@ -66,15 +66,15 @@ class Evacuation {
   }
 }
 
-function createSourceOrders(fixture: CoreFixture, known: Partial<SourceKnowledge> = {}) {
+function createSourceOrders(fixture: CoreFixture, known: Partial<OrderDependencies> = {}) {
   const { vm, log } = fixture;
-  const orders = new Orders({
+  const orders = new MigrationOrderHandler({
     self: OWNER,
     trustsPeers: () => true,
-    entry: (name) => log.get(name),
+    ownershipOf: (name) => log.get(name),
     guest: () => ({ migrationId: null }),
-    held: () => undefined,
-    difference: () => null,
+    heldMigrationOf: () => undefined,
+    verificationProblemOf: () => null,
     ...known,
   });
   const limits = { maxBandwidth: 0, maxDowntimeMs: 0, isWithdrawn: false };
@@ -224,8 +224,13 @@ export const PLAN_RULES: CoreRules = {
     }
     const state = { isHolding: true, isCuttingOver: false, problem: null, downtimeMs: 1 };
     for (const isInherited of [true, false]) {
-      const held: HeldMigration = { migrationId: 'held', to: SELF, isInherited, ...state };
-      const source = createSourceOrders(fixture, { held: () => held });
+      const held: HeldMigration = {
+        migrationId: 'held',
+        to: SELF,
+        predatesAgentStart: isInherited,
+        ...state,
+      };
+      const source = createSourceOrders(fixture, { heldMigrationOf: () => held });
       for (const hold of ['keep', 'cutover', 'cancel'] as const) {
         const types = source
           .order({ hold })
@@ -240,7 +245,8 @@ export const PLAN_RULES: CoreRules = {
   },
   'an-order-acts-once': (fresh) => {
     const fixture = fresh();
-    const migrates = ({ effects }: ReturnType<Orders['step']>): boolean => has(effects, 'migrate');
+    const migrates = ({ effects }: ReturnType<MigrationOrderHandler['step']>): boolean =>
+      has(effects, 'migrate');
     let migrationId: string | null = null;
     const source = createSourceOrders(fixture, { guest: () => ({ migrationId }) });
     fixture.expect(

@@ -1,12 +1,12 @@
 /** When a host may boot, stop and restart a VM. */
 
 import type { VmOwnership } from '../../../src/ports/ownership/types.ts';
-import type { Ending } from '../../../src/ports/ownership/wanted.ts';
-import { type OffRecord, startVerdict } from '../../../src/protocols/ownership/custody.ts';
-import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
-import { CRASHES_MAX, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
+import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
+import { startVerdict, type VmOffRecord } from '../../../src/protocols/ownership/custody.ts';
+import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
+import { CRASHES_PER_WINDOW_MAX, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
-import { procedureFor, refusalOfPeer } from '../../../src/protocols/vms/serve.ts';
+import { procedureFor, untrustedPeerRefusal } from '../../../src/protocols/vms/serve.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import { memorySpec } from '../../operations/site/catalog.ts';
@@ -22,7 +22,7 @@ import {
 
 const MINUTE_US = 60_000_000;
 
-function endLocalRun(fixture: CoreFixture, ending: Ending): void {
+function endLocalRun(fixture: CoreFixture, ending: RunEnding): void {
   fixture.restartOn(SELF);
   fixture.accepts({ type: 'ran', ...fixture.run, images: [] });
   fixture.end(ending);
@@ -39,7 +39,7 @@ export const START_RULES: CoreRules = {
   'a-boot-needs-proof-of-off': (fresh) => {
     const fixture = fresh();
     const { vm, log } = fixture;
-    const expect = (verdict: string, offRecord: Partial<OffRecord> | null): void => {
+    const expect = (verdict: string, offRecord: Partial<VmOffRecord> | null): void => {
       const full = offRecord && { epoch: fixture.run.epoch, isEnded: false, ...offRecord };
       const found = startVerdict(log.get(vm) as VmOwnership, full, log.histories.get(vm));
       fixture.expect(
@@ -68,7 +68,7 @@ export const START_RULES: CoreRules = {
     const restart =
       fixture.perform(new Restart(vm, known)).actions.find((each) => each.type === 'boot') ?? boot;
     fixture.expect(
-      refusalToOpen(vm, restart, known) === null,
+      refusalToStartProcess(vm, restart, known) === null,
       'a restart is refused without a cause',
     );
     for (const change of [
@@ -77,14 +77,15 @@ export const START_RULES: CoreRules = {
       { isShuttingDown: () => true },
     ])
       fixture.expect(
-        refusalToOpen(vm, boot, { ...known, ...change }) !== null,
+        refusalToStartProcess(vm, boot, { ...known, ...change }) !== null,
         `it ignores ${Object.keys(change)}`,
       );
     const late = fixture.perform(
       new Restart(vm, known),
       interfereDuring('catchUp', () => fixture.end('stopped')),
     );
-    const isRefused = !has(late.actions, 'boot') && refusalToOpen(vm, restart, known) !== null;
+    const isRefused =
+      !has(late.actions, 'boot') && refusalToStartProcess(vm, restart, known) !== null;
     fixture.expect(isRefused, 'a restart goes on after a stop');
   },
   'a-start-sees-every-copy': (fresh) => {
@@ -120,7 +121,7 @@ export const START_RULES: CoreRules = {
     );
     for (const request of [...late, { type: 'start', vm }, { type: 'fence', vm }] as const)
       fixture.expect(
-        (refusalOfPeer(request, known) !== null) === fixture.isPbft,
+        (untrustedPeerRefusal(request, known) !== null) === fixture.isPbft,
         `a peer's ${request.type} is misjudged`,
       );
   },
@@ -173,11 +174,11 @@ export const START_RULES: CoreRules = {
   'a-crash-loop-ends': (fresh) => {
     const fixture = fresh();
     const loop = new RestartLoop(fixture.known, 0);
-    for (let crashes = 1; crashes <= CRASHES_MAX; crashes += 1) {
+    for (let crashes = 1; crashes <= CRASHES_PER_WINDOW_MAX; crashes += 1) {
       endLocalRun(fixture, 'crashed');
       const effects = loop.step({ type: 'poll', nowUs: crashes });
       fixture.expect(
-        has(effects, 'giveUp') === (crashes === CRASHES_MAX),
+        has(effects, 'giveUp') === (crashes === CRASHES_PER_WINDOW_MAX),
         `crash ${crashes} is miscounted`,
       );
       fixture.expect(!has(effects, 'restartHere'), 'a crash is followed by no pause');

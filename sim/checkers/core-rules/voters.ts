@@ -1,13 +1,13 @@
 /** When the voters may change, and when a voter may vote or leave. */
-import { refusalOf } from '../../../src/actors/era/proposals.ts';
+import { refusalOfProposal } from '../../../src/actors/era/proposals.ts';
 import { decideDeparture } from '../../../src/protocols/consensus/departure.ts';
 import {
   type Signer,
   signHandOver,
   verifyCertificate,
 } from '../../../src/protocols/consensus/hand-over.ts';
-import { startVerdict } from '../../../src/protocols/consensus/start-verdict.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { decideStartVerdict } from '../../../src/protocols/consensus/start-verdict.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 import { nextReconfiguration } from '../../../src/protocols/raft/configuration/reconfiguration.ts';
 import { type CoreFixture, type CoreRules, OWNER, SELF, THIRD } from './fixture.ts';
 
@@ -97,7 +97,7 @@ export const VOTER_RULES: CoreRules = {
     for (const host of more) fixture.accepts({ type: 'join', host });
     log.hosts.keepVoters([SELF, OWNER, THIRD, ...more]);
     const mayRemove = (host: string, isFenced: boolean, ...silent: readonly string[]): boolean =>
-      refusalOf(
+      refusalOfProposal(
         { engine: 'pbft', adds: null, removes: { host, isFenced } },
         log,
         (each) => !silent.includes(each),
@@ -126,7 +126,7 @@ export const VOTER_RULES: CoreRules = {
     const voterKey = { group: '', publicKey: '', certificatePem: '', signature: '' };
     const signerOf = (nodeId: string): Signer => ({
       sign: () => ({ voterKey: { ...voterKey, nodeId }, signature: new Uint8Array() }),
-      isSigned: (_, signature) => signature.voterKey.nodeId !== 'fourth',
+      isValidSignature: (_, signature) => signature.voterKey.nodeId !== 'fourth',
     });
     const proves = (signers: readonly string[], change: object = {}): boolean => {
       const handOver = { ...regime, era: era + 1, signers, digest: '', stateBytes: 0, ...change };
@@ -166,7 +166,7 @@ export const VOTER_RULES: CoreRules = {
       'an unconfirmed removal is final',
     );
     const { number: era } = fixture.log.eraVoting.era;
-    const start = { bootCount: 2, nonce: nonceOf('own', 'second') };
+    const start = { bootCount: 2, nonce: buildStartNonce('own', 'second') };
     const own = { directoryId: 'own', bootCount: 2, history: [start] };
     const replicaIdentity = {
       number: 1,
@@ -178,11 +178,11 @@ export const VOTER_RULES: CoreRules = {
       ['vote', {}],
       ['vote', { bootCount: 3, number: 2 }],
       ['halt', { bootCount: 3 }],
-      ['halt', { nonce: nonceOf('own', 'clone') }],
-      ['halt', { bootCount: 1, nonce: nonceOf('emptied', '') }],
+      ['halt', { nonce: buildStartNonce('own', 'clone') }],
+      ['halt', { bootCount: 1, nonce: buildStartNonce('emptied', '') }],
       ['abstain', { bootCount: 3, era: era + 1 }],
     ] as const) {
-      const { type } = startVerdict(own, replicaIdentity, [
+      const { type } = decideStartVerdict(own, replicaIdentity, [
         { peer: OWNER, start: { host: SELF, number: 1, era, ...start, ...seen } },
       ]);
       fixture.expect(type === verdict, `a peer that saw ${JSON.stringify(seen)} leads to ${type}`);

@@ -1,6 +1,6 @@
 /** The log's rules on a VM's definition and its current disks. */
 
-import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
+import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import {
   type CurrentDisks,
   currentDisks,
@@ -64,7 +64,7 @@ export const DISK_RULES: LogRules = {
     );
   },
   'no-lost-definitions': (fixture) => {
-    const key = DEFINITION_PREFIX + fixture.vm;
+    const key = VM_DEFINITION_PREFIX + fixture.vm;
     const revision = fixture.log.documents.byKey.get(key)?.revision ?? 0;
     const voters = fixture.log.hosts.voters();
     const put = { type: 'put', key, revision, text: 'another' } as const;

@@ -1,8 +1,8 @@
 /** The log's rules on its hosts and voters. */
 
 import type { EngineName } from '../../../src/ports/ownership/types.ts';
-import { MEMBERS_MIN, quorumOf } from '../../../src/protocols/consensus/quorum.ts';
-import { directoryIdOf, nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { PBFT_MEMBERS_MIN, pbftQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
+import { buildStartNonce, directoryIdOf } from '../../../src/protocols/ownership/upgrade.ts';
 import { BYSTANDER, type LogRules, NEWCOMER } from './fixture.ts';
 
 const DISMISS = { type: 'dismiss', host: NEWCOMER, isFenced: false } as const;
@@ -107,10 +107,10 @@ export const HOST_RULES: LogRules = {
     fixture.refuses(consentTo(other));
     fixture.accepts({ ...SET_ROLE_COMMAND, seat: 'none' });
     if (!fixture.isPbft) {
-      if (hosts.voters().length < MEMBERS_MIN) fixture.refuses(consentTo(other));
+      if (hosts.voters().length < PBFT_MEMBERS_MIN) fixture.refuses(consentTo(other));
       return;
     }
-    const [first = '', ...rest] = hosts.voters().slice(0, quorumOf(hosts.voters().length));
+    const [first = '', ...rest] = hosts.voters().slice(0, pbftQuorumOf(hosts.voters().length));
     for (const each of hosts.voters())
       fixture.accepts({ type: 'withdraw', era: eraVoting.era.number, host: each });
     fixture.accepts({ ...consentTo('pbft', BYSTANDER), host: first });
@@ -125,13 +125,13 @@ export const HOST_RULES: LogRules = {
     const boot = fixture.log.bootOf(host);
     if (boot === null) return;
     const { bootCount } = boot;
-    const nonce = nonceOf(directoryIdOf(boot.nonce) ?? '', 'clone');
+    const nonce = buildStartNonce(directoryIdOf(boot.nonce) ?? '', 'clone');
     fixture.refuses({ type: 'begin', host, bootCount, nonce });
     fixture.refuses({
       type: 'begin',
       host,
       bootCount: bootCount + 1,
-      nonce: nonceOf('emptied', ''),
+      nonce: buildStartNonce('emptied', ''),
     });
   },
   'only-a-quorum-leaves-pbft': (fixture) => {
@@ -142,7 +142,7 @@ export const HOST_RULES: LogRules = {
     for (const host of voters) fixture.accepts({ type: 'withdraw', era, host });
     const proposal = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
     const consent = { type: 'consent', era, motion: proposal, atMs: 0, why: '' } as const;
-    const [host = '', ...others] = voters.slice(0, quorumOf(voters.length));
+    const [host = '', ...others] = voters.slice(0, pbftQuorumOf(voters.length));
     for (const other of [...others, ...others]) fixture.accepts({ ...consent, host: other });
     fixture.refuses({ ...consent, host: NEWCOMER });
     fixture.accepts({ ...consent, host, era: era - 1 });

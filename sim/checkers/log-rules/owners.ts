@@ -1,5 +1,5 @@
 /** The log's rules on who owns a VM. */
-import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { BYSTANDER, type LogRules, NEWCOMER } from './fixture.ts';
 
@@ -81,13 +81,13 @@ export const OWNER_RULES: LogRules = {
     fixture.accepts({ ...stop, ending: 'crashed' });
     fixture.accepts(fixture.vouchedClaim());
     fixture.expect(
-      fixture.log.wanted.ends.get(fixture.vm)?.ending === 'stopped',
+      fixture.log.wantedStates.ends.get(fixture.vm)?.ending === 'stopped',
       'the stop is lost',
     );
   },
   'an-end-belongs-to-its-run': (fixture) => {
     const { vm, log } = fixture;
-    const ending = (): string | undefined => log.wanted.ends.get(vm)?.ending;
+    const ending = (): string | undefined => log.wantedStates.ends.get(vm)?.ending;
     fixture.accepts(fixture.switchOver());
     fixture.accepts(fixture.ran('/a'));
     const crash = { type: 'ended', ...fixture.run, ending: 'crashed', bootId: null } as const;
@@ -117,7 +117,10 @@ export const OWNER_RULES: LogRules = {
     const vouch = { type: 'vouch', ...fixture.run, host, inFavourOf: NEWCOMER } as const;
     for (const each of [vouch, vouch]) fixture.accepts(each);
     fixture.refuses(claim);
-    new AuthorCheck(log).execute(encodeCommand({ type: 'unregister', ...fixture.run }), NEWCOMER);
+    new AuthorCheckingApplication(log).execute(
+      encodeCommand({ type: 'unregister', ...fixture.run }),
+      NEWCOMER,
+    );
     fixture.expect(log.get(vm) !== null, "a host speaks in another's name");
   },
   'pbft-commits-need-the-source': (fixture) => {

@@ -4,7 +4,7 @@
  * reaches. Each rule reports under its own name.
  */
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
-import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
+import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type { Site } from '../../operations/site/site.ts';
 import { DISK_RULES } from './disks.ts';
@@ -56,5 +56,5 @@ function idleVms(log: OwnershipMachine): readonly string[] {
     .list()
     .filter(({ owner, migration }) => migration === null && log.hosts.has(owner))
     .map(({ vm }) => vm)
-    .filter((vm) => log.documents.byKey.has(DEFINITION_PREFIX + vm));
+    .filter((vm) => log.documents.byKey.has(VM_DEFINITION_PREFIX + vm));
 }

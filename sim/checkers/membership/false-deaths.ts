@@ -2,16 +2,19 @@
  * Checks that a host is declared dead only after it was unreachable for the whole suspicion
  * timeout.
  */
-import { INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
-import { CONFIRMATIONS, suspicionTimeoutUs } from '../../../src/protocols/membership/suspicion.ts';
+import { PROBE_INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
+import {
+  SUSPICION_CONFIRMATIONS,
+  suspicionTimeoutUs,
+} from '../../../src/protocols/membership/suspicion.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Finding } from '../../world/violation.ts';
 
 /** Three probe intervals at the largest local-health multiplier, plus a second for clock error. */
-const ALONE_MAX_US = 25 * INTERVAL_US;
+const ALONE_MAX_US = 25 * PROBE_INTERVAL_US;
 
 export function falseDeath({ members, watch }: Fleet): Finding | null {
-  const leastUs = suspicionTimeoutUs(members.size, 1 + CONFIRMATIONS, INTERVAL_US);
+  const leastUs = suspicionTimeoutUs(members.size, 1 + SUSPICION_CONFIRMATIONS, PROBE_INTERVAL_US);
   for (const death of watch.deaths.splice(0)) {
     const { member, by, absentUs, wasCut, aloneUs } = death;
     if (aloneUs > ALONE_MAX_US)

@@ -1,7 +1,7 @@
 /**
  * Checks that all hosts declare a crashed host dead within the longest suspicion timeout plus 10 s.
  */
-import { INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
+import { PROBE_INTERVAL_US } from '../../../src/protocols/membership/membership.ts';
 import { suspicionTimeoutUs } from '../../../src/protocols/membership/suspicion.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Finding } from '../../world/violation.ts';
@@ -9,7 +9,7 @@ import type { Finding } from '../../world/violation.ts';
 const NOTICED_WITHIN_US = 10_000_000;
 
 function knownWithinUs(hosts: number): number {
-  return suspicionTimeoutUs(hosts, 1, INTERVAL_US) + NOTICED_WITHIN_US;
+  return suspicionTimeoutUs(hosts, 1, PROBE_INTERVAL_US) + NOTICED_WITHIN_US;
 }
 
 export function unknownDeath(fleet: Fleet): Finding | null {

@@ -45,7 +45,7 @@ function stillRuns(
 /** Only the frozen source of a migration may be on a host that claims its VM. */
 function revivesCopy({ agents }: Site, host: SimHost, { vm }: Proposal<'claim'>): string | null {
   const view = agents.node(host)?.view;
-  const hasCopy = view?.silent.has(vm) || view?.guests.get(vm)?.migrationId === null;
+  const hasCopy = view?.unresponsivePidByVm.has(vm) || view?.guests.get(vm)?.migrationId === null;
   return hasCopy ? `claims ${vm}, and still has an old process of it` : null;
 }
 

@@ -1,4 +1,4 @@
-import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
+import { faultyReplicasMax } from '../../../src/protocols/consensus/quorum.ts';
 import { isWithinFaultBound, otherRun, type PbftChecker } from './facts.ts';
 
 /**
@@ -10,7 +10,7 @@ export const agreement: PbftChecker = {
   executed: (facts, by, certificate) => {
     const { length } = certificate.signatures;
     // Too few signers: two sets of this size need not share an honest member.
-    if (2 * length - facts.members <= faultyMax(facts.members))
+    if (2 * length - facts.members <= faultyReplicasMax(facts.members))
       return `member ${by} ran a batch on the word of ${length} of ${facts.members}`;
     const other = isWithinFaultBound(facts) ? otherRun(facts, certificate) : null;
     if (other === null) return null;

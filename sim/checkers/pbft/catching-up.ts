@@ -5,7 +5,7 @@ import {
 } from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
-import type { Effect, Input, Pbft, Signed } from '../../../src/protocols/pbft/types.ts';
+import type { Effect, Input, Pbft, SignedStatement } from '../../../src/protocols/pbft/types.ts';
 import { courtOf } from './court.ts';
 import type { Observer, PbftFacts } from './facts.ts';
 
@@ -45,15 +45,17 @@ export class CatchingUp implements Observer {
     return null;
   }
 
-  #onStatement(signed: Signed): void {
+  #onStatement(signed: SignedStatement): void {
     const court = this.#court;
     const { member = 0, body } = decodeStatement(court.domain, signed.statement) ?? {};
     if (body?.type !== 'newView') return;
-    const { view, isRecollecting } = this.#pbft.status();
-    const mayDropMessage = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+    const { view, isAwaitingRollbackCheck } = this.#pbft.status();
+    const mayDropMessage =
+      isAwaitingRollbackCheck || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
     if (mayDropMessage || body.view <= Math.max(view, this.#provenView)) return;
     const isValid =
-      court.isSigned(signatureCheckOf(member, signed)) && evaluateProof(court, [signed]) === null;
+      court.isSignatureValid(signatureCheckOf(member, signed)) &&
+      evaluateProof(court, [signed]) === null;
     if (isValid) this.#provenView = body.view;
   }
 }

@@ -10,9 +10,9 @@ export function courtOf(members: number): EvidenceContext {
   return {
     domain: DOMAIN,
     members,
-    checkpointEvery,
+    batchesPerCheckpoint: checkpointEvery,
     window,
     nullDigest: sha256(NULL_BATCH),
-    isSigned: isSimulatedSignature,
+    isSignatureValid: isSimulatedSignature,
   };
 }

@@ -1,13 +1,13 @@
 /** What the PBFT checkers know: the executions and accusations of honest members. */
-import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
+import { faultyReplicasMax } from '../../../src/protocols/consensus/quorum.ts';
 import type {
-  Body,
   Certificate,
   Conviction,
   Effect,
   Input,
   MemberId,
-  Signed,
+  SignedStatement,
+  StatementBody,
 } from '../../../src/protocols/pbft/types.ts';
 
 export interface PbftFacts {
@@ -16,7 +16,7 @@ export interface PbftFacts {
   /** The certificates that honest members hold, by sequence number. */
   readonly ran: ReadonlyMap<number, readonly Certificate[]>;
   /** Every NEW-VIEW that an honest member has entered, its own too. */
-  readonly newViews: ReadonlySet<Signed>;
+  readonly newViews: ReadonlySet<SignedStatement>;
   /** The honest members that signed a VIEW-CHANGE, by target view. */
   readonly changedTo: ReadonlyMap<number, ReadonlySet<MemberId>>;
 }
@@ -28,7 +28,7 @@ export interface Observer {
   input?(input: Input, nowUs: number): string | null;
   /** After the step, for each effect but `send`. */
   effect?(effect: Effect): string | null;
-  signs?(body: Body): string | null;
+  signs?(body: StatementBody): string | null;
 }
 
 /** Each hook returns a description of the violation, or null. */
@@ -40,7 +40,7 @@ export interface PbftChecker {
 
 /** True if at most f members are faulty, which PBFT tolerates. */
 export function isWithinFaultBound({ members, liars }: PbftFacts): boolean {
-  return liars.size <= faultyMax(members);
+  return liars.size <= faultyReplicasMax(members);
 }
 
 /** The certificate of a different batch that an honest member ran at the same sequence number. */

@@ -11,7 +11,7 @@ import type {
   MemberId,
   Offence,
   Pbft,
-  Signed,
+  SignedStatement,
 } from '../../../src/protocols/pbft/types.ts';
 import { courtOf } from './court.ts';
 import type { Observer, PbftFacts } from './facts.ts';
@@ -26,7 +26,7 @@ export class LiesConvicted implements Observer {
   readonly #liars: ReadonlySet<MemberId>;
   readonly #court: EvidenceContext;
   readonly #pbft: Pbft;
-  readonly #firstVotes = new Map<string, Signed>();
+  readonly #firstVotes = new Map<string, SignedStatement>();
   readonly #judged = new Set<Uint8Array>();
   readonly #expectedConvictions = new Map<MemberId, Offence>();
   readonly #convicted = new Set<MemberId>();
@@ -63,11 +63,12 @@ export class LiesConvicted implements Observer {
       : `convicts ${accused} of ${offence} without proof`;
   }
 
-  #onStatement(signed: Signed): void {
+  #onStatement(signed: SignedStatement): void {
     const { member = 0, body } = decodeStatement(this.#court.domain, signed.statement) ?? {};
     if (body === undefined || !this.#liars.has(member) || this.#convicted.has(member)) return;
-    const { stable, isRecollecting } = this.#pbft.status();
-    const mayDropMessage = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+    const { stable, isAwaitingRollbackCheck } = this.#pbft.status();
+    const mayDropMessage =
+      isAwaitingRollbackCheck || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
     if (mayDropMessage || this.#judged.has(signed.statement)) return;
     this.#judged.add(signed.statement);
     if (!('vote' in body)) return this.#judge([signed]);
@@ -83,7 +84,7 @@ export class LiesConvicted implements Observer {
     else this.#judge([first, signed]);
   }
 
-  #judge(proof: readonly Signed[]): void {
+  #judge(proof: readonly SignedStatement[]): void {
     const conviction = evaluateProof(this.#court, proof);
     if (conviction !== null) this.#expectedConvictions.set(conviction.accused, conviction.offence);
   }

@@ -1,5 +1,5 @@
-import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
-import type { Body, Effect, Input, Pbft } from '../../../src/protocols/pbft/types.ts';
+import { pbftQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
+import type { Effect, Input, Pbft, StatementBody } from '../../../src/protocols/pbft/types.ts';
 import type { Observer, PbftFacts } from './facts.ts';
 
 /** Longer than any message delay in the scenario, so a timeout need not grow beyond this. */
@@ -56,18 +56,18 @@ export class ViewTimeouts implements Observer {
     return hasGrown ? null : 'waits no longer than in the view that failed before';
   }
 
-  signs(body: Body): string | null {
+  signs(body: StatementBody): string | null {
     if (body.type !== 'viewChange' || body.view <= this.#view) return null;
     this.#view = body.view;
     this.#viewsLeft += 1;
-    const { pending, stuck } = this.#pbft.status();
-    const isMute = this.#viewsLeft >= this.#facts.members && pending > 0 && stuck === null;
+    const { pending, stuckReason } = this.#pbft.status();
+    const isMute = this.#viewsLeft >= this.#facts.members && pending > 0 && stuckReason === null;
     return isMute ? `does not say that ${this.#viewsLeft} views in a row ran nothing` : null;
   }
 
   #hasQuorumReached(view: number): boolean {
     const { changedTo, liars, members } = this.#facts;
     const honest = new Set([...changedTo].flatMap(([to, by]) => (to >= view ? [...by] : [])));
-    return honest.size + liars.size >= quorumOf(members);
+    return honest.size + liars.size >= pbftQuorumOf(members);
   }
 }

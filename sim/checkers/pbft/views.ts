@@ -1,10 +1,10 @@
-import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
+import { pbftQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
 import type {
-  Body,
   Effect,
   Pbft,
-  Signed,
+  SignedStatement,
+  StatementBody,
   ViewChange,
   Vote,
 } from '../../../src/protocols/pbft/types.ts';
@@ -48,7 +48,7 @@ export class Views implements Observer {
     return active && !this.#entered.has(view) ? `works in view ${view} without its NEW-VIEW` : null;
   }
 
-  signs(body: Body): string | null {
+  signs(body: StatementBody): string | null {
     if (body.type === 'prePrepare' || body.type === 'prepare') return this.#accepts(body.vote);
     if (body.type !== 'newView') return null;
     if (body.view <= this.#lastNewView) return `founds view ${body.view} again`;
@@ -59,7 +59,7 @@ export class Views implements Observer {
   #accepts({ view, sequence, digest }: Vote): string | null {
     const { changedTo, liars, members, ran } = this.#facts;
     if (view === 1 || !isWithinFaultBound(this.#facts)) return null;
-    if ((changedTo.get(view)?.size ?? 0) + liars.size < quorumOf(members))
+    if ((changedTo.get(view)?.size ?? 0) + liars.size < pbftQuorumOf(members))
       return `votes in view ${view}, to which no quorum has changed`;
     const viewChanges = this.#entered.get(view) ?? [];
     if (viewChanges.some(({ stable }) => sequence <= (stable?.vote.sequence ?? 0)))
@@ -72,7 +72,7 @@ export class Views implements Observer {
   }
 }
 
-function bodyOf({ statement }: Signed): Body | undefined {
+function bodyOf({ statement }: SignedStatement): StatementBody | undefined {
   return decodeStatement(DOMAIN, statement)?.body;
 }
 

@@ -7,7 +7,7 @@ import type {
   MemberId,
   Pbft,
   PbftRecord,
-  Signed,
+  SignedStatement,
 } from '../../../src/protocols/pbft/types.ts';
 import { DOMAIN } from '../../pbft/group.ts';
 import type { World } from '../../world/world.ts';
@@ -26,7 +26,7 @@ export class PbftWatch {
   readonly #world: Findings;
   readonly #facts: PbftFacts & {
     readonly ran: Map<number, readonly Certificate[]>;
-    readonly newViews: Set<Signed>;
+    readonly newViews: Set<SignedStatement>;
     readonly changedTo: Map<number, Set<MemberId>>;
   };
   readonly #checkers: readonly PbftChecker[] = [agreement, enoughCulprits, nobodyHonestAccused];

@@ -41,7 +41,10 @@ export function* describeDrives(
     options.disks !== 'auto' && file.startsWith(SHARED_VOLUME);
   const declared = new Set(used.filter(isDeclared));
   const files = simImageFiles(guests);
-  const disks = yield* findDisks({ process, files, drives: vm.drives, declared }, options);
+  const disks = yield* findDisks(
+    { process, files, drives: vm.drives, declaredSharedFiles: declared },
+    options,
+  );
   const settled = [...declared, ...[...disks.copied, ...disks.shared].map(({ file }) => file)];
   const local = used.find((file) => !settled.includes(file));
   if (local !== undefined) throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${local} is not shared`);

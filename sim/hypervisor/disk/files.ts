@@ -31,7 +31,7 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
     writtenMs: (file) => existing(storage, file).version,
     inodeOf: identityOf,
     isOnNetworkStorage: (file) => file.startsWith(SHARED_VOLUME),
-    pathObstacle: () => null,
+    whyCannotCreate: () => null,
     freeSpaceFor: () => ({ fileSystem: 0, directory: '/', freeBytes: ENDLESS, sizeBytes: ENDLESS }),
     sample: (files, done) =>
       guests.answer(done, () => {

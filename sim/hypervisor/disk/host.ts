@@ -1,9 +1,9 @@
 /** The disk ports of a simulated host. */
 
 import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
-import type { Target } from '../../../src/ports/vmm/disk-images.ts';
+import type { TargetImage } from '../../../src/ports/vmm/disk-images.ts';
 import { compactRun } from '../../../src/protocols/migration/digest-runs.ts';
-import { pagesOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
+import { blockCountOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
 import type { GuestProcess } from '../guest-process.ts';
@@ -55,7 +55,7 @@ export function simProcessDisks({ block, reference }: GuestProcess): ProcessDisk
 }
 
 /** Follows the volume, under whichever path and on whichever host a VM has it. */
-function checkUnused({ host, world }: HostGuests, { file, hasMedium }: Target): void {
+function checkUnused({ host, world }: HostGuests, { file, hasMedium }: TargetImage): void {
   const volume = hasMedium ? null : storageOf(host).find(file);
   for (const { vm, runner } of world.log.vms.values()) {
     if (volume === null || !runner?.block.images.some(({ chain }) => chain.includes(volume)))
@@ -67,7 +67,7 @@ function checkUnused({ host, world }: HostGuests, { file, hasMedium }: Target): 
   }
 }
 
-function checkMarked({ host }: HostGuests, { file, holds }: Target): void {
+function checkMarked({ host }: HostGuests, { file, holds }: TargetImage): void {
   if (holds === 'medium' || storageOf(host).find(file) === null) return;
   if (imageRecordsOf(host).recordsOfFiles([file])[0]?.state === 'arriving') return;
   host.world.violate(
@@ -76,8 +76,8 @@ function checkMarked({ host }: HostGuests, { file, holds }: Target): void {
   );
 }
 
-function imageOf({ disk, file, holds, base }: Target, storage: HostStorage): SimImage {
+function imageOf({ disk, file, holds, base }: TargetImage, storage: HostStorage): SimImage {
   if (holds !== 'zeros' || disk.format === 'raw') return existing(storage, file);
   const backing = base === null ? null : storage.find(base.file);
-  return storage.rewrite({ path: file, format: 'qcow2', pageCount: pagesOf(disk), backing });
+  return storage.rewrite({ path: file, format: 'qcow2', pageCount: blockCountOf(disk), backing });
 }

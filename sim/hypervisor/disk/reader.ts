@@ -6,7 +6,7 @@ import { PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import type { PageSendCounters, PageSender } from '../../../src/ports/transport.ts';
 import type { Closable, DiskReader, Lane, WantedBlocks } from '../../../src/ports/vmm/disk-host.ts';
 import type { OutgoingDisk } from '../../../src/ports/vmm/disk-parameters.ts';
-import { pagesOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
+import { blockCountOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import {
   type Completion,
   DwcpError,
@@ -39,7 +39,7 @@ export class SimDiskReader implements DiskReader {
     const { link, ...name } = lane;
     this.#guests = guests;
     this.#socketPath = socketPath;
-    this.#staging = new SimMemory(pagesOf(disk));
+    this.#staging = new SimMemory(blockCountOf(disk));
     this.#sender = link.sendPages({ ...name, region: new SimRegion(this.#staging) }, (event) => {
       if (event.type === 'failed') this.#error ??= event.error;
       else this.#batchesInFlight -= 1;
@@ -53,7 +53,7 @@ export class SimDiskReader implements DiskReader {
     });
   }
 
-  awaitSurvey(done: Completion<void>): void {
+  awaitBlockHashes(done: Completion<void>): void {
     this.#waiting = { isOver: () => this.#survey !== null, done };
     this.#wake();
   }

@@ -1,5 +1,5 @@
 /** The `VolumeHost` port on a simulated host. */
-import type { FoundVolume, Samples, VolumeHost } from '../../../src/ports/volumes.ts';
+import type { FoundVolume, VolumeHost, VolumeSamples } from '../../../src/ports/volumes.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { SimImage } from './image.ts';
@@ -22,7 +22,7 @@ export function simVolumeHost(host: SimHost): VolumeHost {
     clock: host.clock,
     machine: host.name,
     find: (file, done) => answer(file, describe, done),
-    writeProbe: (file, _purpose, done) => answer(file, addProbe, done),
+    writeProbeToken: (file, _purpose, done) => answer(file, addProbe, done),
     sample: (file, _depth, done) => answer(file, sample, done),
   };
 }
@@ -42,7 +42,7 @@ function addProbe({ kind, identity, probes }: SimImage): string | null {
   return token;
 }
 
-function sample(image: SimImage): Samples {
+function sample(image: SimImage): VolumeSamples {
   const digests = Array.from({ length: image.pageCount }, (_, page) =>
     Buffer.from(image.hashes(page, 1)).toString('hex'),
   );

@@ -47,7 +47,7 @@ export class SimDiskWriter implements DiskWriter {
     this.#transfers.push(link.receivePages(transfer, ({ error }) => onFailure(error)));
   }
 
-  survey(hasHashes: boolean, done: Completion<void>): void {
+  sendBlockHashes(hasHashes: boolean, done: Completion<void>): void {
     const { world } = this.#guests.host;
     world.sometimes(
       hasHashes ? 'a target was surveyed' : 'a VM returned to the image that it left',

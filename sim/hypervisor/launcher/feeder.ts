@@ -20,7 +20,7 @@ interface Socket {
 }
 
 export class SimFeeder implements Feeder {
-  readonly takesPages: boolean;
+  readonly acceptsSeparatePages: boolean;
   readonly #guests: HostGuests;
   readonly #options: FeederOptions;
   readonly #receiver: ByteReceiver;
@@ -37,12 +37,12 @@ export class SimFeeder implements Feeder {
 
   constructor(guests: HostGuests, options: FeederOptions) {
     const { link, transferId, epoch } = options.incoming;
-    const connectPath = `${options.qemuPath}.c`;
+    const connectPath = `${options.qemuSocketPath}.c`;
     this.#guests = guests;
     this.#options = options;
-    this.takesPages =
+    this.acceptsSeparatePages =
       !options.incoming.mayPostcopy && !guests.host.world.buggify('a destination takes no pages');
-    const qemu = this.#connect(options.qemuPath);
+    const qemu = this.#connect(options.qemuSocketPath);
     this.#qemu = qemu;
     guests.sockets.listen(connectPath, 'agent', (end) => {
       this.#source = this.#watch(end);
@@ -58,8 +58,8 @@ export class SimFeeder implements Feeder {
     }
   }
 
-  get isRepeatable(): boolean {
-    const isKept = (this.takesPages && !this.#isDedicated) || this.#records.length === 0;
+  get canFeedReplacement(): boolean {
+    const isKept = (this.acceptsSeparatePages && !this.#isDedicated) || this.#records.length === 0;
     return !this.#isClosed && isKept && !this.#hasRamEnded;
   }
 
@@ -149,7 +149,7 @@ export class SimFeeder implements Feeder {
   #lose(qemu: Socket, source: Socket): void {
     qemu.end.close();
     this.#qemu = null;
-    if (!this.isRepeatable) return source.end.close();
+    if (!this.canFeedReplacement) return source.end.close();
     this.#dropConnection();
     this.#options.onLost();
   }

@@ -60,7 +60,7 @@ class SimLauncher implements QemuLauncher {
     return new SimSlot(this.#guests, options);
   }
 
-  protect({ socketPath }: GuestReference): void {
+  protectFromOrphanKill({ socketPath }: GuestReference): void {
     qemuRecordsOf(this.#guests.host).find(socketPath)?.run.protect();
   }
 

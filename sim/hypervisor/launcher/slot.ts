@@ -6,8 +6,8 @@ import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type {
   DestinationSlot,
-  KeptDisksOffer,
   LaunchedQemu,
+  SharedDisksOffer,
 } from '../../../src/ports/qemu/launch.ts';
 import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import type { MigrationSettings } from '../../../src/ports/vmm/process.ts';
@@ -35,7 +35,7 @@ const REPLACEMENT_US = [2_000, 600_000] as const;
 export class SimSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
   readonly keepsRam: boolean;
-  readonly mayFillEarly: boolean;
+  readonly mayFillBeforeLaunch: boolean;
   readonly hasFormerRam: boolean;
   readonly #guests: HostGuests;
   readonly #options: IncomingOptions;
@@ -58,7 +58,7 @@ export class SimSlot implements DestinationSlot {
     this.#diskFiles = parameters.vm?.drives.flatMap(({ medium }) => medium?.file ?? []) ?? [];
     this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRam = description.launch['hasSharedRam'] === true;
-    this.mayFillEarly = this.keepsRam && guests.world.fillsEarly === true;
+    this.mayFillBeforeLaunch = this.keepsRam && guests.world.fillsEarly === true;
     this.hasFormerRam = formerRam !== null;
     this.#ram = formerRam ?? (this.keepsRam ? new SimRamFile(this.#pageCount) : null);
   }
@@ -136,7 +136,7 @@ export class SimSlot implements DestinationSlot {
     return new SimFeeder(this.#guests, options);
   }
 
-  offerKeptDisks(): KeptDisksOffer {
+  offerSharedDisks(): SharedDisksOffer {
     return { secrets: {}, close: () => {} };
   }
 

@@ -1,10 +1,10 @@
 /** An agent's connection to the model of libvirtd: latency, and what each call waits for. */
 import {
-  type BeginResult,
+  type BeginMigrationResult,
   type DomainId,
   type DomainState,
   type LibvirtConnection,
-  type Phase,
+  type MigrationPhaseInput,
   type ProcessId,
   type Snapshot,
   XML_FLAGS,
@@ -142,7 +142,7 @@ export class SimConnection implements LibvirtConnection {
     });
   }
 
-  forgetSnapshot(id: DomainId, { kind, name }: Snapshot, done: Completion<void>): void {
+  deleteSnapshotMetadata(id: DomainId, { kind, name }: Snapshot, done: Completion<void>): void {
     this.#modify('forgetSnapshot', id, done, (domain, reply) => {
       domain.snapshots = domain.snapshots.filter(
         (each) => each.kind !== kind || each.name !== name,
@@ -179,36 +179,41 @@ export class SimConnection implements LibvirtConnection {
     );
   }
 
-  begin(id: DomainId, flags: number, done: Completion<BeginResult>): void {
+  beginMigration(id: DomainId, flags: number, done: Completion<BeginMigrationResult>): void {
     this.#callOnDomain('begin', id, done, (domain, reply) =>
       this.#phases.begin(domain, flags, reply),
     );
   }
 
-  prepare(phase: Phase, done: Completion<Uint8Array>): void {
+  prepareMigration(phase: MigrationPhaseInput, done: Completion<Uint8Array>): void {
     this.#call('prepare', done, (reply) => this.#phases.prepare(phase, reply));
   }
 
-  perform(id: DomainId, phase: Phase, done: Completion<void>): void {
+  performMigration(id: DomainId, phase: MigrationPhaseInput, done: Completion<void>): void {
     this.#callOnDomain('perform', id, done, (domain, reply) =>
       this.#phases.perform(domain, phase, reply),
     );
   }
 
-  finish(name: string, flags: number, isCancelled: boolean, done: Completion<void>): void {
+  finishMigration(name: string, flags: number, isCancelled: boolean, done: Completion<void>): void {
     this.#callOnDomain('finish', { name }, done, (domain, reply) =>
       this.#phases.finish(domain, flags, isCancelled, reply),
     );
   }
 
-  confirm(id: DomainId, flags: number, isCancelled: boolean, done: Completion<void>): void {
+  confirmMigration(
+    id: DomainId,
+    flags: number,
+    isCancelled: boolean,
+    done: Completion<void>,
+  ): void {
     this.#callOnDomain('confirm', id, done, (domain, reply) =>
       this.#phases.confirm(domain, flags, isCancelled, reply),
     );
   }
 
   /** The model sends no events, so nothing may depend on one. */
-  watch(_listener: unknown, done: Completion<void>): void {
+  watchLifecycle(_listener: unknown, done: Completion<void>): void {
     this.#call('watch', done, (reply) => reply(DONE));
   }
 

@@ -4,7 +4,7 @@ import { LibvirtHypervisor } from '../../../src/hypervisors/libvirt/hypervisor.t
 import { HostLibvirt } from '../../../src/hypervisors/libvirt/local-libvirt.ts';
 import type { ActiveDomain, LocalLibvirt } from '../../../src/ports/domains.ts';
 import type { Hypervisor } from '../../../src/ports/hypervisor.ts';
-import { writtenDisks } from '../../../src/protocols/libvirt/definition.ts';
+import { writableDisksOf } from '../../../src/protocols/libvirt/definition.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { checkResumes } from '../launcher/true-resumes.ts';
@@ -32,7 +32,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     reviewOrphans: () => hypervisor.reviewOrphans(),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     findQemu: host.findQemu,
-    findUnmet: host.findUnmet,
+    findUnmetNeeds: host.findUnmetNeeds,
     checkXml: host.checkXml,
     checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),
   });
@@ -41,5 +41,5 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
 
 function activeDomains({ daemon }: LibvirtMachine): readonly ActiveDomain[] {
   const active = daemon.domains.filter(({ qemu }) => qemu?.isAlive);
-  return active.map(({ id, liveXml }) => ({ ...id, disks: writtenDisks(parseXml(liveXml)) }));
+  return active.map(({ id, liveXml }) => ({ ...id, disks: writableDisksOf(parseXml(liveXml)) }));
 }

@@ -1,5 +1,5 @@
 /** The hook that an agent installs in libvirt. It stays when the agent is gone, and then refuses. */
-import type { DomainHook, HookQuestion } from '../../../src/ports/domains.ts';
+import type { DomainHook, DomainStartQuery } from '../../../src/ports/domains.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { refusal } from './domain.ts';
@@ -7,7 +7,7 @@ import { refusal } from './domain.ts';
 const ANSWER_WITHIN_US = 30_000_000;
 const PIPE_US = [500, 8_000] as const;
 
-type Answer = (question: HookQuestion, done: Completion<void>) => void;
+type Answer = (question: DomainStartQuery, done: Completion<void>) => void;
 
 export class SimHook implements DomainHook {
   readonly #guests: HostGuests;
@@ -40,7 +40,7 @@ export class SimHook implements DomainHook {
   }
 
   /** What libvirt does before it gives a domain a QEMU. */
-  run(question: HookQuestion, done: Completion<void>): void {
+  run(question: DomainStartQuery, done: Completion<void>): void {
     if (!this.#uuids.includes(question.uuid)) return done(succeeded(undefined));
     const silence = refusal('the agent does not answer');
     const answer = this.#answer;

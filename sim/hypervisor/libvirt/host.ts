@@ -69,13 +69,13 @@ export class LibvirtMachine {
               : failed(connectionEndedError()),
           ),
       },
-      hook: { keepOwners: () => {} },
+      hook: { preserveImageOwners: () => {} },
       notes: openDomainRecords(storageOf(guests.host).records, `${dataDirOf(guests.host)}/domains`),
       snapshots: this.#snapshots(),
       streams: this.#streams(),
       ram: simDomainRam(this),
       disks: this.#disks(),
-      findUnmet: (needs, done) =>
+      findUnmetNeeds: (needs, done) =>
         guests.answer(done, () => succeeded(findUnmetNeeds(guests, needs))),
       checkXml: () => {},
       findQemu: (name, uuid) => {
@@ -119,7 +119,8 @@ export class LibvirtMachine {
       storage: simProcessStorage(guests, () => this.qemu(pid)),
       isAlive: () => qemu?.isAlive ?? keepers.clientsByPid.has(pid),
       isFrozen: () => qemu?.isAlive === true && qemu.isFrozen,
-      isAskedToEnd: () => daemon.domains.some((each) => each.qemu === qemu && each.isAskedToEnd),
+      hasPendingSigterm: () =>
+        daemon.domains.some((each) => each.qemu === qemu && each.isAskedToEnd),
       freeze: (done) => port().freeze(done),
       thaw: () => qemu?.thaw(),
       kill: (done) => {

@@ -3,7 +3,7 @@
  * `test/libvirt-behaviour/` compares it with a real libvirtd.
  */
 import type { DomainId } from '../../../src/ports/libvirt/daemon.ts';
-import { MIGRATION_ELEMENT } from '../../../src/protocols/libvirt/hook.ts';
+import { MIGRATION_ID_ELEMENT } from '../../../src/protocols/libvirt/hook.ts';
 import { parseXml, textAt } from '../../../src/protocols/libvirt/xml.ts';
 import { type Completion, outcomeOf, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
@@ -155,7 +155,7 @@ export class SimLibvirtd {
       started.value.onDeath = () => domain.exited();
       then(started.value);
     };
-    const migrationId = textAt(parseXml(xml), `metadata/${MIGRATION_ELEMENT}`) ?? null;
+    const migrationId = textAt(parseXml(xml), `metadata/${MIGRATION_ID_ELEMENT}`) ?? null;
     const generation = this.#generation;
     domain.isLocked = true;
     this.hook.run({ ...domain.id, migrationId }, (verdict) => {

@@ -1,5 +1,9 @@
 /** The five phases of a migration in the model of libvirtd. */
-import { type BeginResult, MIGRATE_FLAGS, type Phase } from '../../../src/ports/libvirt/daemon.ts';
+import {
+  type BeginMigrationResult,
+  MIGRATE_FLAGS,
+  type MigrationPhaseInput,
+} from '../../../src/ports/libvirt/daemon.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { isOver } from '../qemu/states.ts';
@@ -20,7 +24,7 @@ export class Phases {
     this.#client = client;
   }
 
-  begin(domain: SimDomain, flags: number, done: Completion<BeginResult>): void {
+  begin(domain: SimDomain, flags: number, done: Completion<BeginMigrationResult>): void {
     domain.enqueueCall(true, done, () => {
       if (domain.qemu === null) return done(notRunningError());
       if (domain.snapshots.some(({ kind }) => kind === 'snapshot'))
@@ -30,7 +34,7 @@ export class Phases {
     });
   }
 
-  prepare({ parameters }: Phase, done: Completion<Uint8Array>): void {
+  prepare({ parameters }: MigrationPhaseInput, done: Completion<Uint8Array>): void {
     const xml = parameters['destination_xml'] ?? '';
     const domain = this.#daemon.entryFor(xml);
     this.#daemon.launch(domain, xml, true, done, (qemu) => {
@@ -41,7 +45,7 @@ export class Phases {
     });
   }
 
-  perform(domain: SimDomain, { parameters }: Phase, done: Completion<void>): void {
+  perform(domain: SimDomain, { parameters }: MigrationPhaseInput, done: Completion<void>): void {
     const { job } = domain;
     if (job?.phase !== 'begun') return done(notMigrating(domain));
     job.phase = 'performing';
@@ -144,7 +148,7 @@ export class Phases {
   }
 }
 
-function qemuUri(parameters: Phase['parameters']): string {
+function qemuUri(parameters: MigrationPhaseInput['parameters']): string {
   return (parameters['migrate_uri'] ?? '').replace('unix://', 'unix:');
 }
 

@@ -1,5 +1,5 @@
 /** The `DomainRam` port: the direct path's access to the RAM files of modelled domains. */
-import { passThrough } from '../../../src/hypervisors/vmm/carrier.ts';
+import { passThroughCarrier } from '../../../src/hypervisors/vmm/carrier.ts';
 import type { DeviceCarrier, DomainRam } from '../../../src/ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
 import { assert } from '../../../src/util/assert.ts';
@@ -33,7 +33,7 @@ export function simDomainRam(machine: LibvirtMachine): DomainRam {
       if (ram === null || !isAlive) return null;
       return { layout: `pc.ram ${ram.pageCount}`, sizeBytes: ram.pageCount * PAGE_BYTES };
     },
-    obstacle: (_process, done) => guests.answer(done, () => succeeded(null)),
+    findDirectObstacle: (_process, done) => guests.answer(done, () => succeeded(null)),
     track: (pid) => {
       const qemu = machine.qemu(pid);
       const ram = ramOf(qemu);
@@ -47,12 +47,12 @@ export function simDomainRam(machine: LibvirtMachine): DomainRam {
       return { host, region: new SimRegion(ram) };
     },
     openCarrier: (options, onPaused) => deviceCarrier(guests, options, onPaused),
-    isMerged: () => guests.host.world.buggify('KSM has merged pages of a domain'),
-    restrict: () => {},
+    hasKsmMergedPages: () => guests.host.world.buggify('KSM has merged pages of a domain'),
+    restrictRamFiles: () => {},
     offer: () => {
       const isFull = guests.host.world.buggify("the tmpfs for domains' RAM is full");
       const directory = { path: '/run/ram', freeBytes: isFull ? 0 : FREE_BYTES };
-      const allowed = { isEnabled: true, directUnderKvm: true, canTrack: true };
+      const allowed = { isEnabled: true, directUnderKvm: true, canTrackWrites: true };
       return { ...allowed, freeMemoryBytes: FREE_BYTES, directory };
     },
   };
@@ -66,7 +66,7 @@ function deviceCarrier(
 ): DeviceCarrier {
   const { sockets } = guests;
   const listenPath = `${options.listenPath}.filtered`;
-  const whole = passThrough({ ...options, listenPath }, (run) =>
+  const whole = passThroughCarrier({ ...options, listenPath }, (run) =>
     guests.later(TRANSFER_DELAY_US, run),
   );
   const ends: LocalEnd[] = [];

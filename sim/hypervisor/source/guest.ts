@@ -8,7 +8,7 @@ import { GuestDisks } from '../../../src/hypervisors/vmm/disks/guest-disks.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { GuestFiles, QemuInspector } from '../../../src/ports/qemu/guest.ts';
 import { refuseOtherMigration } from '../../../src/protocols/vmm/source/prepare.ts';
-import { migrationInfo } from '../../../src/protocols/vmm/status.ts';
+import { parseMigrationInfo } from '../../../src/protocols/vmm/status.ts';
 import type { Completion } from '../../../src/util/errors.ts';
 import { attempt, runSteps } from '../../../src/util/steps.ts';
 import { checkDrivesUnchanged, describeDrives } from '../disk/drives.ts';
@@ -45,7 +45,7 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
       clock,
       description,
       host: simDiskHost(guests),
-      kernel: simProcessDisks(qemu),
+      processDisks: simProcessDisks(qemu),
     }),
   });
   return checkReclaims(guest, qemu);
@@ -58,7 +58,7 @@ function filesOf(qemu: SimQemu): GuestFiles {
     savedSettings: () => run.savedSettings(),
     saveSettings: (settings) => run.saveSettings(settings),
     forgetSettings: () => run.forgetSettings(),
-    place: () => {},
+    placeFiles: () => {},
     release: () => run.release(),
   };
 }
@@ -85,7 +85,7 @@ function inspectorOf(
     describeLaunch: (options, done) =>
       runSteps(clock, describeDrives(guests, process, launch, options), done),
     checkSource: (_options, _isZeroCopy, done) =>
-      ask(done, (answer) => refuseOtherMigration(name, migrationInfo(answer))),
+      ask(done, (answer) => refuseOtherMigration(name, parseMigrationInfo(answer))),
     checkUnchanged: (described, done) =>
       runSteps(clock, checkDrivesUnchanged(process, described), done),
     commandLine: () => [],

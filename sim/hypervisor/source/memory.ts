@@ -1,6 +1,6 @@
 /** The `SourceMemory` port over the QEMU model. */
 
-import { passThrough } from '../../../src/hypervisors/vmm/carrier.ts';
+import { passThroughCarrier } from '../../../src/hypervisors/vmm/carrier.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type { SourceMemory } from '../../../src/ports/qemu/guest.ts';
 import type { Carrier, CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
@@ -24,10 +24,13 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
     trackRam: (done) => guests.answer(done, () => attempt(() => track(guests, process))),
     openDigests: (key, done) =>
       guests.answer(done, () =>
-        succeeded({ ...simRamDigests(guests, () => requireAlive(qemu), key), uncompared: null }),
+        succeeded({
+          ...simRamDigests(guests, () => requireAlive(qemu), key),
+          coverageWarning: null,
+        }),
       ),
     openPageCarrier: (options) => pageCarrier(guests, qemu, options),
-    shareKeptDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),
+    referenceSharedDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),
   };
 }
 
@@ -68,7 +71,7 @@ export function pageCarrier(
 ): Carrier {
   const { world } = guests.host;
   const later = (run: () => void): void => guests.later(TRANSFER_DELAY_US, run);
-  const whole = passThrough(options, later);
+  const whole = passThroughCarrier(options, later);
   if (qemu !== null) qemu.onWritten = options.onWritten;
   world.sometimes("pages were sent outside QEMU's stream");
   return {

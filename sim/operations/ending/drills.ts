@@ -3,7 +3,7 @@
  * therefore ends with a drill: one operation that has to succeed.
  */
 import type { GroupChange } from '../../../src/api.ts';
-import { faultyMax, MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
+import { faultyReplicasMax, PBFT_MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
 import type { SimHost } from '../../world/host.ts';
 import { canCommit, errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
@@ -98,7 +98,7 @@ function* loseVoters(op: Operator, _: CatalogVm, host: SimHost): Script {
 function* changeCluster(op: Operator, _: CatalogVm, at: SimHost): Script {
   const newcomer = op.members(at).find(({ vote }) => vote === 'no')?.host;
   const engine = isPbft(op, at) ? 'raft' : 'pbft';
-  if (newcomer === undefined && (op.status(at)?.voters.length ?? 0) < MEMBERS_MIN) return;
+  if (newcomer === undefined && (op.status(at)?.voters.length ?? 0) < PBFT_MEMBERS_MIN) return;
   const idle = op.members(at).find(({ vote, vms }) => vote === 'yes' && vms.length === 0)?.host;
   let change: GroupChange = { type: 'consensus', engine };
   if (newcomer !== undefined) change = { type: 'add', host: newcomer };
@@ -113,7 +113,7 @@ function* changeCluster(op: Operator, _: CatalogVm, at: SimHost): Script {
 
 export function tolerated(op: Operator, host: SimHost): number {
   const voters = op.status(host)?.voters.length ?? 1;
-  return isPbft(op, host) ? faultyMax(voters) : Math.floor((voters - 1) / 2);
+  return isPbft(op, host) ? faultyReplicasMax(voters) : Math.floor((voters - 1) / 2);
 }
 
 export function isPbft(op: Operator, host: SimHost): boolean {

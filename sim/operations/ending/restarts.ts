@@ -1,6 +1,6 @@
 /** What the cluster owes to VMs that should run, before any operator helps. */
-import { CRASHES_MAX } from '../../../src/protocols/vms/restart/loop.ts';
-import { waitingVms } from '../../../src/protocols/vms/restart/wanted.ts';
+import { CRASHES_PER_WINDOW_MAX } from '../../../src/protocols/vms/restart/loop.ts';
+import { vmsAwaitingRestart } from '../../../src/protocols/vms/restart/wanted.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
@@ -46,7 +46,7 @@ export function* endDrill(op: Operator): Script {
         ? null
         : `${vm} has crashed, and is not shown as off`;
     const mayLoop =
-      copies.killsOf(vm) >= CRASHES_MAX &&
+      copies.killsOf(vm) >= CRASHES_PER_WINDOW_MAX &&
       waitReasons.every((why) => why?.includes('keeps crashing'));
     return runs || mayLoop ? null : `${vm} stays off after a crash: ${waitReasons[0]}`;
   };
@@ -58,6 +58,6 @@ export function* endDrill(op: Operator): Script {
 function reportedWaitReasons(op: Operator, vm: string): readonly (string | undefined)[] {
   return op.agents
     .flatMap((host) => op.site.agents.node(host) ?? [])
-    .map(({ vms, view }) => waitingVms(vms.knowledge, view.restartObstacles))
+    .map(({ vms, view }) => vmsAwaitingRestart(vms.knowledge, view.restartObstacles))
     .map((waiting) => waiting.find((each) => each.vm === vm)?.waitsFor);
 }

@@ -3,7 +3,7 @@
  * deadline.
  */
 
-import { quorumOf } from '../../../src/protocols/consensus/quorum.ts';
+import { pbftQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import type { Custody } from '../../checkers/operations/custody.ts';
 import { libvirtLeftover } from '../../checkers/operations/domains.ts';
 import type { Unanswered } from '../../checkers/operations/unanswered.ts';
@@ -152,7 +152,7 @@ function hasLostQuorum(op: Operator): boolean {
   return views.some(({ voters, consensus }) => {
     const left = intact.filter(({ name }) => voters.includes(name)).length;
     return consensus?.engine === 'pbft'
-      ? left < quorumOf(voters.length)
+      ? left < pbftQuorumOf(voters.length)
       : 2 * left <= voters.length;
   });
 }

@@ -2,7 +2,7 @@
  * The hosts that a forced recovery declares off. A fault may add one that the operator has just seen
  * alive. That host is powered off before the recovered cluster acts, which keeps the statement true.
  */
-import { absentHosts, recoveryOf } from '../../../src/protocols/recovery/record.ts';
+import { absentHosts, recoveryRecordOf } from '../../../src/protocols/recovery/record.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Call } from '../operator/commands.ts';
 import type { Site } from './site.ts';
@@ -55,8 +55,9 @@ export class Absences {
   #poll(at: SimHost): void {
     const { agents, world, journal } = this.#site;
     const log = this.#recent === null ? undefined : agents.node(at)?.log.machine;
-    if (log === undefined || recoveryOf(log).formerIdentities.length <= this.recoveries) return;
-    this.recoveries = recoveryOf(log).formerIdentities.length;
+    if (log === undefined || recoveryRecordOf(log).formerIdentities.length <= this.recoveries)
+      return;
+    this.recoveries = recoveryRecordOf(log).formerIdentities.length;
     world.sometimes('a cluster was recovered during faults', !this.#site.isCalm);
     world.sometimes('a cluster was recovered twice', this.recoveries > 1);
     for (const host of absentHosts(log).map((name) => world.hostNamed(name))) {

@@ -6,7 +6,7 @@
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
-import { MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
+import { PBFT_MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
 import { checkUnmetNeeds } from '../../../src/protocols/vmm/admission.ts';
 import {
   type Completion,
@@ -176,7 +176,7 @@ export class Site {
         this.agents
           .guests(host)
           .answer(done, () => succeeded(storageOf(host).findNewerOverlay(disk))),
-      admit: (_vm, _spec, _templates, done) => {
+      checkHostNeeds: (_vm, _spec, _templates, done) => {
         const guests = this.agents.guests(host);
         guests.answer(done, () =>
           outcomeOf(() => void checkUnmetNeeds(findUnmetNeeds(guests, [BRIDGE]), 'start')),
@@ -208,9 +208,13 @@ export class Site {
 }
 
 function firstVoters({ hosts }: World, features: ReadonlySet<Feature>): Machine['group'] {
-  const isPbft = features.has('pbft') && hosts.length >= MEMBERS_MIN;
+  const isPbft = features.has('pbft') && hosts.length >= PBFT_MEMBERS_MIN;
   const needsFour = isPbft || features.has('engineChanges');
-  const fewest = features.has('hostsWithoutVote') ? (needsFour ? MEMBERS_MIN : 3) : hosts.length;
+  const fewest = features.has('hostsWithoutVote')
+    ? needsFour
+      ? PBFT_MEMBERS_MIN
+      : 3
+    : hosts.length;
   const voters = hosts.slice(0, fewest).map(({ name }) => name);
   return { voters, consensus: isPbft ? 'pbft' : 'raft' };
 }

@@ -1,5 +1,5 @@
 /** `dwcp vm confirm`, after a recovery or a restore. */
-import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
+import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { SimHost } from '../../world/host.ts';
 import { demand } from '../ending/demand.ts';
 import { errorTextOf } from '../operator/hints.ts';
@@ -13,7 +13,7 @@ export function isUnconfirmed({ site }: Operator, vm: string): boolean {
   return site.world.hosts.some((host) => {
     const definition = site.agents
       .node(host)
-      ?.log.machine.documents.byKey.get(DEFINITION_PREFIX + vm);
+      ?.log.machine.documents.byKey.get(VM_DEFINITION_PREFIX + vm);
     return definition?.text.includes('"unconfirmed"');
   });
 }

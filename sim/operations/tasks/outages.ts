@@ -112,7 +112,7 @@ export function* hangAndReturn(op: Operator, vm: string): Script {
 export function* reconnect(op: Operator, host: SimHost): Script {
   if (!op.site.machine(host).isIsolated || !(yield* canCommit(op, host))) return;
   // The agent logs each VM that has not answered yet, and cannot judge such a VM before it does.
-  while ((op.site.agents.node(host)?.view.silent.size ?? 0) > 0) yield* op.sleep(1);
+  while ((op.site.agents.node(host)?.view.unresponsivePidByVm.size ?? 0) > 0) yield* op.sleep(1);
   yield* op.sleep(3);
   op.site.copies.killForgotten(op.site.copies.on(host));
   op.site.machine(host).setIsolated(false);

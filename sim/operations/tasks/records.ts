@@ -1,6 +1,6 @@
 /** The drivers' records become unreadable, and the operator follows "A damaged record" in the manual. */
-import { PAUSE_CAUSE } from '../../../src/hypervisors/qemu/run-directory.ts';
-import { STAGED } from '../../../src/hypervisors/vmm/disks/images/records.ts';
+import { PAUSE_CAUSE_FILE } from '../../../src/hypervisors/qemu/run-directory.ts';
+import { STAGED_SUFFIX } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { runRecordsOf } from '../../hypervisor/qemu/run-directory.ts';
 import type { SimHost } from '../../world/host.ts';
@@ -21,13 +21,13 @@ export function* damageRecord(op: Operator, entry: CatalogVm): Script {
   const host = op.pick(site.copies.of(vm))?.process.simHost;
   if (host === undefined || site.damaged.has(host)) return;
   const { records } = storageOf(host);
-  const paths = [...records.texts.keys()].filter((each) => !each.endsWith(STAGED));
+  const paths = [...records.texts.keys()].filter((each) => !each.endsWith(STAGED_SUFFIX));
   const path = op.pick(paths.filter((each) => each.includes(`/${vm}`)));
   if (path === undefined) return;
   if (op.chance(50)) records.failing.add(path);
   else records.texts.set(path, '');
   for (const { process } of site.copies.on(host))
-    if (path === `${runRecordsOf(process).directory}/${PAUSE_CAUSE}`)
+    if (path === `${runRecordsOf(process).directory}/${PAUSE_CAUSE_FILE}`)
       site.unknownPauses.add(process);
   site.damaged.add(host);
   site.world.sometimes(`a record in ${path.split('/')[3]} was damaged`);

@@ -7,8 +7,8 @@ import type {
   BulkLinkLanes,
   BulkLinkOptions,
   BulkLinkTuning,
-  BulkPathFacts,
-  BulkTuning,
+  BulkPathStats,
+  BulkTuningProgress,
   ByteReceiveEvent,
   ByteReceiveOptions,
   ByteReceiver,
@@ -161,7 +161,7 @@ export class SimBulkLink implements BulkLink {
     return null;
   }
 
-  tuning(): BulkTuning {
+  tuning(): BulkTuningProgress {
     return {
       chunkBytes: this.#transferHost.chunkBytes,
       streams: this.#state.streams.length,
@@ -172,7 +172,7 @@ export class SimBulkLink implements BulkLink {
   }
 
   /** The bottleneck is not simulated, so `busyUs` stays 0. */
-  pathFacts(): BulkPathFacts {
+  pathFacts(): BulkPathStats {
     const rttUs = this.#context.rttUs(this.peer);
     return {
       streams: this.#state.streams.length,

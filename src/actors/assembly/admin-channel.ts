@@ -3,8 +3,8 @@
  * command works through any agent. It is not part of the public API.
  */
 import type { DwcpNode } from '../../api.ts';
-import type { OpenCalls } from '../../util/open-calls.ts';
-import { complete } from '../../util/promised.ts';
+import type { PendingCalls } from '../../util/open-calls.ts';
+import { completeFromPromise } from '../../util/promised.ts';
 import type { SpawnedVms } from '../vms/spawn.ts';
 
 export interface AdminChannel {
@@ -16,11 +16,11 @@ export interface AdminChannel {
 /** The channel of each running node. */
 export const adminChannels: WeakMap<DwcpNode, AdminChannel> = new WeakMap();
 
-export function offerAdminChannel(node: DwcpNode, vms: SpawnedVms, calls: OpenCalls): void {
+export function registerAdminChannel(node: DwcpNode, vms: SpawnedVms, calls: PendingCalls): void {
   adminChannels.set(node, {
     call: (host, admin) => calls.begin((done) => vms.call(host, { admin }, done)),
     serve: (handler) => {
-      vms.serveAdmin = (request, done) => complete(() => handler(request), done);
+      vms.serveAdmin = (request, done) => completeFromPromise(() => handler(request), done);
     },
   });
 }

@@ -4,7 +4,7 @@
  */
 import type { StartNodeOptions } from '../../api.ts';
 import type { StateStore } from '../../ports/group/shared-state.ts';
-import type { LinkSamples } from '../../system/link-samples.ts';
+import type { LinkBandwidthSamples } from '../../system/link-samples.ts';
 import { EmbedderServices } from '../embedder/services.ts';
 import type { ActorHost } from '../host/system.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
@@ -20,7 +20,7 @@ export type AssemblyOptions = RunningOptions & Pick<StartNodeOptions, 'actors' |
 export interface AssemblyDependencies {
   readonly host: ActorHost;
   readonly stateStore: StateStore;
-  readonly linkSamples: LinkSamples;
+  readonly linkSamples: LinkBandwidthSamples;
 }
 
 export class NodeAssembly {
@@ -28,7 +28,7 @@ export class NodeAssembly {
   readonly protocols: readonly Protocol[];
   readonly #options: AssemblyOptions;
   readonly #dependencies: AssemblyDependencies;
-  readonly #state: StateFacade;
+  readonly #stateFacade: StateFacade;
   readonly #flags: NodeFlags;
   readonly #embedder: EmbedderServices;
 
@@ -36,12 +36,12 @@ export class NodeAssembly {
   constructor(options: AssemblyOptions, dependencies: AssemblyDependencies) {
     this.#options = options;
     this.#dependencies = dependencies;
-    this.#state = new StateFacade(dependencies.stateStore);
+    this.#stateFacade = new StateFacade(dependencies.stateStore);
     this.#flags = new NodeFlags(options.id);
     this.#embedder = new EmbedderServices(options);
     const localProtocols = [
       this.#flags.protocol,
-      this.#state.protocol,
+      this.#stateFacade.protocol,
       ...this.#embedder.protocols,
     ];
     this.protocols = [...PROTOCOLS, ...localProtocols];
@@ -50,7 +50,12 @@ export class NodeAssembly {
   start(node: SpawnedNode, dependencies: RunningDependencies): RunningNode {
     const forecasts = new LinkForecasts(node.view, this.#dependencies.linkSamples);
     this.#dependencies.host.spawn(forecastActor(forecasts));
-    const facades = { state: this.#state, flags: this.#flags, embedder: this.#embedder, forecasts };
+    const facades = {
+      state: this.#stateFacade,
+      flags: this.#flags,
+      embedder: this.#embedder,
+      forecasts,
+    };
     return new RunningNode(this.#options, node, { ...dependencies, ...facades });
   }
 
@@ -61,11 +66,11 @@ export class NodeAssembly {
 
   /** Stops the actors, and waits for the state store's pending writes. */
   async close(): Promise<void> {
-    await shutDown(this.#dependencies.host);
-    await this.#state.close();
+    await shutDownActors(this.#dependencies.host);
+    await this.#stateFacade.close();
   }
 }
 
-export function shutDown(host: ActorHost): Promise<void> {
+export function shutDownActors(host: ActorHost): Promise<void> {
   return new Promise((resolve) => host.shutdown(resolve));
 }

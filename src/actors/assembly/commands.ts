@@ -12,7 +12,7 @@ import type {
   MigrateOptions,
   MigrationReceipt,
 } from '../../api.ts';
-import { refuseMisspelled } from '../../hypervisors/qemu/misspelled.ts';
+import { refuseMisspelledOptions } from '../../hypervisors/qemu/misspelled.ts';
 import type { DefinedDomain, DomainOptions, DomainSummary } from '../../ports/domains.ts';
 import { NO_RULES, type Plan, type PlanGoal, type VmRules } from '../../ports/placement.ts';
 import type { Random } from '../../ports/random.ts';
@@ -79,10 +79,10 @@ export class NodeCommands {
     const autostart = spec !== null && options.autostart === true;
     const accepted = (): VmSpec | null => {
       const checked = spec === null ? null : acceptSpec(spec);
-      if (checked?.kind === 'qemu') refuseMisspelled(checked.args);
+      if (checked?.kind === 'qemu') refuseMisspelledOptions(checked.args);
       return checked;
     };
-    this.#run(() => new Define(vmName(vm), accepted(), knowledge, autostart), done);
+    this.#run(() => new Define(validateVmName(vm), accepted(), knowledge, autostart), done);
   }
 
   definitions(done: Completion<readonly DefinedVm[]>): void {
@@ -91,7 +91,7 @@ export class NodeCommands {
 
   adoptDomain(options: DomainOptions, done: Completion<void>): void {
     this.#run(() => {
-      vmName(options.name);
+      validateVmName(options.name);
       validateInput(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
       return new AdoptDomain(options, this.#dependencies.vms.knowledge);
     }, done);
@@ -127,7 +127,8 @@ export class NodeCommands {
 
   start(vm: string, options: { readonly host?: string }, done: Completion<VmPlace>): void {
     this.#run(
-      () => new Start(vmName(vm), options.host ?? undefined, this.#dependencies.vms.knowledge),
+      () =>
+        new Start(validateVmName(vm), options.host ?? undefined, this.#dependencies.vms.knowledge),
       done,
     );
   }
@@ -135,7 +136,7 @@ export class NodeCommands {
   stop(vm: string, options: StopOptions, done: Completion<VmPlace>): void {
     const { force = false, alreadyOff = false } = options;
     this.#run(
-      () => new Stop(vmName(vm), { force, alreadyOff }, this.#dependencies.vms.knowledge),
+      () => new Stop(validateVmName(vm), { force, alreadyOff }, this.#dependencies.vms.knowledge),
       done,
     );
   }
@@ -164,7 +165,7 @@ export class NodeCommands {
   /** Sets the VM's placement rules, or clears them if `rules` is null. */
   setRules(vm: string, rules: VmRules | null, done: Completion<void>): void {
     const accepted = outcomeOf(() => {
-      return { name: vmName(vm), parsed: parseRules(JSON.stringify(rules ?? NO_RULES)) };
+      return { name: validateVmName(vm), parsed: parseRules(JSON.stringify(rules ?? NO_RULES)) };
     });
     if (!accepted.ok) return done(accepted);
     const { name, parsed } = accepted.value;
@@ -282,9 +283,9 @@ export class NodeCommands {
     });
   }
 
-  /** Runs the VM operation that `core` creates. If `core` throws for bad input, `done` fails. */
-  #run<T>(core: () => VmCore<T>, done: Completion<T>): void {
-    const accepted = outcomeOf(core);
+  /** Runs the VM operation that `createOperation` creates. If `createOperation` throws for bad input, `done` fails. */
+  #run<T>(createOperation: () => VmCore<T>, done: Completion<T>): void {
+    const accepted = outcomeOf(createOperation);
     if (accepted.ok) this.#dependencies.vms.run(accepted.value, done);
     else done(accepted);
   }
@@ -301,6 +302,6 @@ export class NodeCommands {
   }
 }
 
-function vmName(vm: string): string {
+function validateVmName(vm: string): string {
   return validateInput(guestName, 'the name of a VM', vm);
 }

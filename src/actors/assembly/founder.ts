@@ -8,18 +8,18 @@ import { resolve } from 'node:path';
 import { z } from 'zod';
 import type { PeerAddress, StartNodeOptions } from '../../api.ts';
 import { HOST_RECORDS } from '../../hypervisors/host-records.ts';
-import { ifPresent, type RecordRead, readRecordFile } from '../../hypervisors/record-file.ts';
+import { type RecordRead, readRecordFile, valueIfPresent } from '../../hypervisors/record-file.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { votersOf } from '../consensus/voters.ts';
 import type { SpawnedNode, SpawnNodeOptions } from './spawn.ts';
 
-type Host = Pick<StartNodeOptions, 'dataDir' | 'identity'>;
+type HostPaths = Pick<StartNodeOptions, 'dataDir' | 'identity'>;
 
 /** Any one of them leads to the others. */
 const STORED_PEERS_MAX = 16;
 
-const schema = z.object({
+const peersFileSchema = z.object({
   dataDir: z.string(),
   hasPeers: z.boolean(),
   peers: z.array(z.object({ id: z.string(), host: z.string(), port: z.number() })),
@@ -35,12 +35,12 @@ export async function optionsToJoinFormerPeers(
     : { formerPeers, group: { ...options.group, voters: [], join: true } };
 }
 
-export function storePeers(options: StartNodeOptions, { log, peers }: SpawnedNode): void {
+export function keepPeersFileUpdated(options: StartNodeOptions, { log, peers }: SpawnedNode): void {
   if (!bootstrapsAlone(options)) return;
-  const stored = ifPresent(readPeers(options));
-  const isOwn = stored?.hasPeers === true && stored.dataDir === resolve(options.dataDir);
-  let storedJson = isOwn ? JSON.stringify(stored.peers) : null;
-  const keep = (): void => {
+  const stored = valueIfPresent(readPeersFile(options));
+  const isForThisDataDir = stored?.hasPeers === true && stored.dataDir === resolve(options.dataDir);
+  let storedJson = isForThisDataDir ? JSON.stringify(stored.peers) : null;
+  const storeIfChanged = (): void => {
     const { hosts } = log.machine;
     if (hosts.list().length < 2) return;
     const members = peers
@@ -49,29 +49,29 @@ export function storePeers(options: StartNodeOptions, { log, peers }: SpawnedNod
       .slice(0, STORED_PEERS_MAX);
     if (JSON.stringify(members) === storedJson) return;
     storedJson = JSON.stringify(members);
-    const written = outcomeOf(() => write(options, true, members));
-    if (written.ok) return;
+    const writeOutcome = outcomeOf(() => writePeersFile(options, true, members));
+    if (writeOutcome.ok) return;
     const risk =
       'if its data directory is lost, this host may bootstrap a second cluster: set "group: { join: true }"';
-    options.logger?.warn({}, `${written.error.message}; ${risk}`);
+    options.logger?.warn({}, `${writeOutcome.error.message}; ${risk}`);
   };
-  log.hostListeners.push(keep);
-  keep();
+  log.hostListeners.push(storeIfChanged);
+  storeIfChanged();
 }
 
 /** The operator asserts that the former cluster no longer exists. */
-export function allowNewCluster(host: Host): void {
-  write(host, false, []);
+export function allowNewCluster(host: HostPaths): void {
+  writePeersFile(host, false, []);
 }
 
 /** Null if the host has never had a peer. */
 export async function formerPeersOf(
-  host: Host & Pick<StartNodeOptions, 'id' | 'listen'>,
+  host: HostPaths & Pick<StartNodeOptions, 'id' | 'listen'>,
 ): Promise<readonly PeerAddress[] | null> {
-  const read = readPeers(host);
-  if (read.type === 'unreadable') return [];
-  if (read.type === 'present') {
-    const { dataDir, hasPeers, peers } = read.value;
+  const peersFile = readPeersFile(host);
+  if (peersFile.type === 'unreadable') return [];
+  if (peersFile.type === 'present') {
+    const { dataDir, hasPeers, peers } = peersFile.value;
     if (dataDir === resolve(host.dataDir)) return hasPeers ? peers : null;
     // A program's tests use one certificate for many clusters, on ports that the kernel picks.
     if (hasPeers && host.listen.port !== 0) return peers;
@@ -89,17 +89,19 @@ function bootstrapsAlone(options: StartNodeOptions): boolean {
   return voters.length === 1 && voters[0] === options.id;
 }
 
-function readPeers(host: Host): RecordRead<z.infer<typeof schema>> {
-  return readRecordFile(HOST_RECORDS, peersFileOf(host), (text) => schema.parse(JSON.parse(text)));
+function readPeersFile(host: HostPaths): RecordRead<z.infer<typeof peersFileSchema>> {
+  return readRecordFile(HOST_RECORDS, peersFileOf(host), (text) =>
+    peersFileSchema.parse(JSON.parse(text)),
+  );
 }
 
-function write(host: Host, hasPeers: boolean, peers: readonly PeerAddress[]): void {
+function writePeersFile(host: HostPaths, hasPeers: boolean, peers: readonly PeerAddress[]): void {
   replaceFile(
     peersFileOf(host),
     `${JSON.stringify({ dataDir: resolve(host.dataDir), hasPeers, peers })}\n`,
   );
 }
 
-function peersFileOf({ identity }: Host): string {
+function peersFileOf({ identity }: HostPaths): string {
   return `${identity.certFile}.peers`;
 }

@@ -1,14 +1,14 @@
 /** A running node's certificates: their expiry, their renewal, and changes to their files. */
 import type { Logger } from 'pino';
 import type { Credentials } from '../../identity/credentials.ts';
-import { expiringSoon } from '../../identity/expiry.ts';
+import { expiryWarnings } from '../../identity/expiry.ts';
 import type { Renewal } from '../../identity/online/renewal.ts';
-import { watchRevoked } from '../../identity/revocation-watch.ts';
+import { watchRevocationFiles } from '../../identity/revocation-watch.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { NodeView } from '../view/view.ts';
 import { sharedCgroupWarnings } from './shared-cgroup.ts';
 
-const WARN_EVERY_MS = 86_400_000;
+const WARNING_INTERVAL_MS = 86_400_000;
 
 export interface HostIdentity {
   warnings(): readonly string[];
@@ -18,20 +18,20 @@ export interface HostIdentity {
 
 export class IdentityOnDisk implements HostIdentity {
   readonly #credentials: Credentials;
-  readonly #sharedGroup: () => string | null;
+  readonly #sharedCgroupReason: () => string | null;
   #renewal: Renewal | undefined;
   #endWatch: () => void = () => {};
 
-  constructor(credentials: Credentials, sharedGroup: () => string | null) {
+  constructor(credentials: Credentials, sharedCgroupReason: () => string | null) {
     this.#credentials = credentials;
-    this.#sharedGroup = sharedGroup;
+    this.#sharedCgroupReason = sharedCgroupReason;
   }
 
   warnings(): readonly string[] {
     return [
-      ...expiringSoon(this.#credentials),
+      ...expiryWarnings(this.#credentials),
       ...(this.#renewal?.warnings() ?? []),
-      ...sharedCgroupWarnings(this.#sharedGroup()),
+      ...sharedCgroupWarnings(this.#sharedCgroupReason()),
     ];
   }
 
@@ -46,12 +46,12 @@ export class IdentityOnDisk implements HostIdentity {
   /** Logs the warnings once a day, and reloads the revocation files when they change. */
   watch({ events$ }: NodeView, logger: Logger | undefined, renewal: Renewal | undefined): void {
     this.#renewal = renewal;
-    const warn = (): void => {
+    const logWarnings = (): void => {
       for (const warning of this.warnings()) logger?.warn(warning);
     };
-    warn();
-    const timer = setInterval(warn, WARN_EVERY_MS).unref();
-    const endWatch = watchRevoked(this.#credentials, (error) => {
+    logWarnings();
+    const timer = setInterval(logWarnings, WARNING_INTERVAL_MS).unref();
+    const endWatch = watchRevocationFiles(this.#credentials, (error) => {
       if (error === null) return events$.next({ type: 'identity', read: 'revoked' });
       const what = 'the changed revocation list is invalid; the previous one stays in use';
       logger?.error({ err: error }, what);

@@ -1,7 +1,7 @@
 /** Turns the node's options into those of its links. */
 import { type LinkModeRules, NODE_DEFAULTS, type PeerAddress } from '../../api.ts';
-import { MODE_THRESHOLDS } from '../../protocols/link/mode-classifier.ts';
-import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
+import { DEFAULT_MODE_THRESHOLDS } from '../../protocols/link/mode-classifier.ts';
+import { DEFAULT_MODE_CHANGE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { encryptionPolicy } from '../link/encryption.ts';
 import type { ModeRules, PeerOptions, spawnLinks } from '../link/spawn.ts';
 import type { PeerBook } from '../membership/peers.ts';
@@ -12,7 +12,7 @@ type LinksOptions = Parameters<typeof spawnLinks>[1];
 export function linksOptions(
   options: SpawnNodeOptions,
   { control, bulk, random }: Pick<LinksOptions, 'control' | 'bulk' | 'random'>,
-  book: PeerBook,
+  peerBook: PeerBook,
 ): Omit<LinksOptions, 'report' | 'onListening'> {
   const { id, listen, log } = options;
   return {
@@ -21,12 +21,12 @@ export function linksOptions(
     bulk,
     random,
     log,
-    peers: book.opened().map((peer) => peerOptionsFor(options, peer)),
+    peers: peerBook.opened().map((peer) => peerOptionsFor(options, peer)),
     controlListen: listen,
     bulkListen: { host: listen.host, port: options.bulkPort ?? 0 },
     streams: options.streams ?? NODE_DEFAULTS.streams,
     mode: options.linkMode ?? NODE_DEFAULTS.linkMode,
-    modeRules: rulesOf(options.linkModeRules),
+    modeRules: linkModeRulesWith(options.linkModeRules),
     congestionControl: options.congestionControl ?? 'auto',
     rdma: options.rdma ?? null,
     windowBytes: options.windowBytes ?? NODE_DEFAULTS.windowBytes,
@@ -39,11 +39,11 @@ export function peerOptionsFor(options: SpawnNodeOptions, peer: PeerAddress): Pe
   return { id, address: { host, port }, encryptionPolicy: encryptionPolicy(options, peer) };
 }
 
-function rulesOf(overrides: Partial<LinkModeRules> = {}): ModeRules {
+function linkModeRulesWith(overrides: Partial<LinkModeRules> = {}): ModeRules {
   const { nearMs, farMs, ...rest } = overrides;
   return {
-    ...MODE_THRESHOLDS,
-    ...MODE_LIMITS,
+    ...DEFAULT_MODE_THRESHOLDS,
+    ...DEFAULT_MODE_CHANGE_LIMITS,
     ...rest,
     ...(nearMs === undefined ? {} : { nearUs: nearMs * 1000 }),
     ...(farMs === undefined ? {} : { farUs: farMs * 1000 }),

@@ -2,26 +2,26 @@
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { NodeView } from '../view/view.ts';
 
-const VERSIONS = new Intl.Collator('en', { numeric: true });
+const VERSION_COLLATOR = new Intl.Collator('en', { numeric: true });
 
 export function withHostRecord(
   member: GroupMember,
-  view: Pick<NodeView, 'recordOf' | 'links'>,
+  view: Pick<NodeView, 'hostRecordOf' | 'links'>,
   self: string,
   predatesFormat: boolean,
 ): GroupMember {
-  const record = view.recordOf(member.host);
+  const record = view.hostRecordOf(member.host);
   if (predatesFormat) {
     // The first release answers no probes, so its link is the only sign of life.
     const health = view.links.has(member.host) ? 'alive' : member.health;
     return { ...member, record, health, isOlder: true };
   }
-  const [memberVersion, localVersion] = [record, view.recordOf(self)].map(
+  const [memberVersion, localVersion] = [record, view.hostRecordOf(self)].map(
     (each) => each?.versions['dwcp'],
   );
   const isOlder =
     memberVersion !== undefined &&
     localVersion !== undefined &&
-    VERSIONS.compare(memberVersion, localVersion) < 0;
+    VERSION_COLLATOR.compare(memberVersion, localVersion) < 0;
   return { ...member, record, ...(isOlder && { isOlder }) };
 }

@@ -10,16 +10,16 @@ import type { Random } from '../../ports/random.ts';
 import { DwcpError } from '../../util/errors.ts';
 import {
   type CallOptions,
-  checkSignal,
-  type OpenCalls,
   onAbortOrTimeout,
+  type PendingCalls,
+  validateAbortSignal,
 } from '../../util/open-calls.ts';
 import { newMigrationId } from '../ids.ts';
 import type { SpawnedNode } from './spawn.ts';
 
 interface SessionDependencies {
   readonly node: SpawnedNode;
-  readonly calls: OpenCalls;
+  readonly calls: PendingCalls;
   readonly random: Random;
 }
 
@@ -42,7 +42,14 @@ export function startMigration(
   // A refused migration never starts, so nothing else would complete `progress$`, and its
   // subscribers would hang.
   done.catch(() => view.complete(migrationId));
-  return { id: migrationId, progress$, done, held: whenHeld(progress$, done), cutover, cancel };
+  return {
+    id: migrationId,
+    progress$,
+    done,
+    held: whenReadyForCutover(progress$, done),
+    cutover,
+    cancel,
+  };
 }
 
 /**
@@ -54,24 +61,27 @@ async function runCancellable<T>(
   options: CallOptions,
   cancel: () => void,
 ): Promise<T> {
-  checkSignal(options);
+  validateAbortSignal(options);
   const migration = migrate();
-  let reason: DwcpError | null = null;
+  let abortReason: DwcpError | null = null;
   const stopWaiting = onAbortOrTimeout(options, (error) => {
-    reason = error;
+    abortReason = error;
     cancel();
   });
   try {
     return await migration;
   } catch (error) {
-    const isOurs = error instanceof DwcpError && error.code === 'ERR_DWCP_CANCELLED';
-    throw isOurs ? (reason ?? error) : error;
+    const isCancellation = error instanceof DwcpError && error.code === 'ERR_DWCP_CANCELLED';
+    throw isCancellation ? (abortReason ?? error) : error;
   } finally {
     stopWaiting();
   }
 }
 
-function whenHeld(progress$: Observable<MigrationProgress>, done: Promise<unknown>): Promise<void> {
+function whenReadyForCutover(
+  progress$: Observable<MigrationProgress>,
+  done: Promise<unknown>,
+): Promise<void> {
   const held = new Promise<void>((resolve, reject) => {
     progress$.subscribe(({ hold }) => hold?.isHolding && resolve());
     done.then(() => resolve(), reject);

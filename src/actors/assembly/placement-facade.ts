@@ -15,13 +15,13 @@ import { rankHosts } from '../../protocols/placement/verdicts.ts';
 import { unknownVmError } from '../../protocols/vms/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import type { OpenCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/open-calls.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import type { NodeCommands } from './commands.ts';
 import type { SpawnedNode } from './spawn.ts';
 
-export function maintenanceFacade(commands: NodeCommands, calls: OpenCalls): Maintenance {
+export function maintenanceFacade(commands: NodeCommands, calls: PendingCalls): Maintenance {
   return {
     drain: (host) => calls.begin((done) => commands.setDrained(host, true, done)),
     reopen: (host) => calls.begin((done) => commands.setDrained(host, false, done)),
@@ -33,10 +33,10 @@ export function maintenanceFacade(commands: NodeCommands, calls: OpenCalls): Mai
 export class PlacementFacade implements Placement {
   readonly #placement: SpawnedPlacement;
   readonly #commands: NodeCommands;
-  readonly #calls: OpenCalls;
+  readonly #calls: PendingCalls;
   readonly #forecasts: LinkForecasts;
 
-  constructor({ placement, commands }: SpawnedNode, forecasts: LinkForecasts, calls: OpenCalls) {
+  constructor({ placement, commands }: SpawnedNode, forecasts: LinkForecasts, calls: PendingCalls) {
     this.#placement = placement;
     this.#commands = commands;
     this.#forecasts = forecasts;

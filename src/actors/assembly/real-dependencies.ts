@@ -3,9 +3,9 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
-import { sharedGroup } from '../../hypervisors/control-group.ts';
-import { capacityBytes } from '../../hypervisors/free-memory.ts';
-import { hostMachine, qemuProbe } from '../../hypervisors/host-machine.ts';
+import { whyVmSharesAgentCgroup } from '../../hypervisors/control-group.ts';
+import { committableWithHugeBytes } from '../../hypervisors/free-memory.ts';
+import { hostArchitectureAndCpus, qemuProbe } from '../../hypervisors/host-machine.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
 import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
@@ -20,7 +20,7 @@ import { NodeDisk } from '../../storage/node-disk.ts';
 import { openRaftLog } from '../../storage/raft-log/open.ts';
 import { systemClock } from '../../system/clock.ts';
 import { solveWithHighs } from '../../system/highs.ts';
-import { hostFigures } from '../../system/host-figures.ts';
+import { createHostFiguresReader } from '../../system/host-figures.ts';
 import { systemRandom } from '../../system/random.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { openContentCache } from '../../transports/content-cache.ts';
@@ -28,24 +28,24 @@ import { createNativeBulkTransport } from '../../transports/native-bulk.ts';
 import { rdmaUnavailableReason } from '../../transports/rdma-ability.ts';
 import { createTlsControlTransport } from '../../transports/tls-control.ts';
 import { succeeded } from '../../util/errors.ts';
-import { complete, toPromise } from '../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../util/promised.ts';
 import { createPbftDependencies } from '../pbft/open.ts';
 import { realVmPorts } from '../vms/real-ports.ts';
 import type { NodeDependencies, NodePbft, NodeRaftLog } from './start.ts';
 
 /** The time limit of the placement solver. Short, because an operator is waiting for the plan. */
-const SOLVE_SECONDS = 5;
+const SOLVER_TIME_LIMIT_SECONDS = 5;
 
 export function realDependencies(options: StartNodeOptions): NodeDependencies {
   const { dataDir, qemu, contentCache, memoryOvercommit } = options;
-  const machine = hostMachine();
+  const machine = hostArchitectureAndCpus();
   const probe = qemuProbe(qemu ?? DEFAULT_QEMU);
   // Query QEMU's capabilities at startup. When a placement plan first needs them, this host may be
   // too busy to start QEMU in time.
-  if (qemu !== undefined) probe.ask(() => {});
+  if (qemu !== undefined) probe.queryCapabilities(() => {});
   const domainHost = realDomainHost(options);
   const libvirt = new LibvirtHypervisor(domainHost);
-  const runsDomains = (): boolean =>
+  const canRunDomains = (): boolean =>
     hasLibvirt(options.libvirt) && domainHost.hook.problem === null;
   return {
     clock: systemClock(),
@@ -69,20 +69,21 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
         attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
       }),
     }),
-    solver: (model, done) => complete(() => solveWithHighs(model, SOLVE_SECONDS), done),
+    solver: (model, done) =>
+      completeFromPromise(() => solveWithHighs(model, SOLVER_TIME_LIMIT_SECONDS), done),
     openStorage: FileStorage.open,
     makeControl: (identity, service) => createTlsControlTransport({ identity, service }),
     makeRaftLog: createNodeRaftLog,
     makePbft: createNodePbft,
     digest: sha256Hex,
     capacity: () => ({
-      freeMemoryBytes: capacityBytes({ memoryOvercommit }),
-      machine: { ...machine, hypervisor: runsDomains() ? ['libvirt'] : [] },
+      freeMemoryBytes: committableWithHugeBytes({ memoryOvercommit }),
+      machine: { ...machine, hypervisor: canRunDomains() ? ['libvirt'] : [] },
       probe,
     }),
-    rdmaAbsent: rdmaUnavailableReason,
-    sharedGroup,
-    figures: hostFigures(() => capacityBytes({ memoryOvercommit })),
+    rdmaUnavailableReason: rdmaUnavailableReason,
+    sharedCgroupReason: whyVmSharesAgentCgroup,
+    figures: createHostFiguresReader(() => committableWithHugeBytes({ memoryOvercommit })),
   };
 }
 

@@ -19,7 +19,8 @@ export function recoveredView({
   frozenMigrations,
 }: Recovery): NodeView {
   const view = new NodeView();
-  for (const { reference } of unresponsive) view.silent.set(reference.name, reference.pid);
+  for (const { reference } of unresponsive)
+    view.unresponsivePidByVm.set(reference.name, reference.pid);
   const migrations = [
     ...incoming.map(({ record }) => record.terms),
     ...[...arrivals, ...frozenMigrations].map(({ record }) => record),

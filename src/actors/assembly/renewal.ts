@@ -7,7 +7,7 @@ import type { SharedPortService } from '../../transports/tls-control.ts';
 import { toPromise } from '../../util/promised.ts';
 import type { SpawnedNode } from './spawn.ts';
 
-const CATCH_UP_WITHIN_MS = 10_000;
+const LOG_CATCH_UP_TIMEOUT_MS = 10_000;
 
 export interface NodeRenewal {
   /** Drops connections until `start`, because the port opens before the node is complete. */
@@ -22,11 +22,11 @@ export async function loadRenewal(
 ): Promise<NodeRenewal | null> {
   const { renew, crlFile } = identity;
   if (renew !== true || crlFile === undefined) return null;
-  const online = await import('../../identity/online/renewal.ts');
-  const { AUTHORITY_PROTOCOL: protocol } = await import('../../identity/online/exchange.ts');
+  const renewalModule = await import('../../identity/online/renewal.ts');
+  const { AUTHORITY_ALPN: protocol } = await import('../../identity/online/exchange.ts');
   let renewal: Renewal | null = null;
   const start: NodeRenewal['start'] = ({ ownership, log, peers }, reload) => {
-    renewal = new online.Renewal({
+    renewal = new renewalModule.Renewal({
       files: { ...identity, crlFile },
       credentials,
       electionMs: group?.electionMs ?? NODE_DEFAULTS.electionMs,
@@ -34,7 +34,7 @@ export async function loadRenewal(
       isMember: async (host) => {
         // A copy of the log that lags could still have a removed host, or lack a new one.
         await toPromise<OwnershipAnswer>((done) =>
-          ownership.propose({ type: 'barrier', host: id }, CATCH_UP_WITHIN_MS, done),
+          ownership.propose({ type: 'barrier', host: id }, LOG_CATCH_UP_TIMEOUT_MS, done),
         );
         return log.machine.hosts.get(host) !== null;
       },

@@ -40,11 +40,11 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { missedRecovery } from '../../protocols/recovery/record.ts';
-import { unfinishedStops, waitingVms } from '../../protocols/vms/restart/wanted.ts';
+import { unfinishedStopWarnings, vmsAwaitingRestart } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import { type CallOptions, type CallWatcher, OpenCalls } from '../../util/open-calls.ts';
-import { complete } from '../../util/promised.ts';
+import { type CallOptions, type CallWatcher, PendingCalls } from '../../util/open-calls.ts';
+import { completeFromPromise } from '../../util/promised.ts';
 import { agentUnavailableError } from '../calls.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
@@ -61,7 +61,7 @@ import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import type { StateFacade } from '../sync/state/facade.ts';
 import { peerStatus } from '../view/view.ts';
-import { offerAdminChannel } from './admin-channel.ts';
+import { registerAdminChannel } from './admin-channel.ts';
 import type { HostIdentity } from './host-identity.ts';
 import { startMigration } from './migration-session.ts';
 import { maintenanceFacade, PlacementFacade } from './placement-facade.ts';
@@ -118,21 +118,21 @@ export class RunningNode implements DwcpNode {
   readonly #options: RunningOptions;
   readonly #node: SpawnedNode;
   readonly #dependencies: RunningDependencies & Facades;
-  readonly #calls: OpenCalls;
-  #stopped: Promise<void> | null = null;
+  readonly #calls: PendingCalls;
+  #stopPromise: Promise<void> | null = null;
 
   constructor(
     options: RunningOptions,
     node: SpawnedNode,
     dependencies: RunningDependencies & Facades,
   ) {
-    this.#calls = new OpenCalls(dependencies.callWatcher);
+    this.#calls = new PendingCalls(dependencies.callWatcher);
     this.state = dependencies.state;
     this.id = options.id;
     this.address = node.ports;
     this.placement = new PlacementFacade(node, dependencies.forecasts, this.#calls);
     this.maintenance = maintenanceFacade(node.commands, this.#calls);
-    offerAdminChannel(this, node.vms, this.#calls);
+    registerAdminChannel(this, node.vms, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.
@@ -150,8 +150,8 @@ export class RunningNode implements DwcpNode {
     this.elect = embedder.elect;
     this.streams = embedder.streams;
     this.recovery = node.recovery.createFacade(this.#calls, this.documents);
-    node.ownership.onChange((vm, now) => {
-      const owner = now === null ? null : vmOwner(now);
+    node.ownership.onChange((vm, ownership) => {
+      const owner = ownership === null ? null : vmOwner(ownership);
       node.view.events$.next({ type: 'owner', vm, owner });
     });
   }
@@ -159,10 +159,12 @@ export class RunningNode implements DwcpNode {
   ready(options: CallOptions = {}): Promise<void> {
     const { view, ownership } = this.#node;
     // A dead peer that is the side that dials causes no error here.
-    const isTried = ({ id }: PeerAddress): boolean =>
-      view.links.has(id) || view.problems.has(id) || view.unhealthy.get(id) === 'dead';
+    const isDialSettled = ({ id }: PeerAddress): boolean =>
+      view.links.has(id) ||
+      view.linkProblemByPeer.has(id) ||
+      view.unhealthyHosts.get(id) === 'dead';
     const isReady = (): boolean =>
-      ownership.group().leader !== null && this.#options.peers.every(isTried);
+      ownership.group().leader !== null && this.#options.peers.every(isDialSettled);
     const polling = new Subscription();
     const ready = this.#calls.begin<void>((done) => {
       const triggers = merge(interval(READY_POLL_MS), view.events$).pipe(startWith(null));
@@ -179,12 +181,15 @@ export class RunningNode implements DwcpNode {
       return this.#calls.begin(adopt, options).then(() => handle.name);
     }
     const { dataDir, qemu, directUnderKvm } = this.#options;
-    const managed = this.#node.view.guests.get(handle.name);
-    if (managed !== undefined && handle.declareAgain?.({ dataDir, pid: managed.pid }) === true) {
+    const managedGuest = this.#node.view.guests.get(handle.name);
+    if (
+      managedGuest !== undefined &&
+      handle.declareAgain?.({ dataDir, pid: managedGuest.pid }) === true
+    ) {
       return Promise.resolve(handle.name);
     }
     const open = (done: Completion<Guest>): void =>
-      complete(() => handle.open({ dataDir, qemu, directUnderKvm }), done);
+      completeFromPromise(() => handle.open({ dataDir, qemu, directUnderKvm }), done);
     return this.#calls.begin<string>((done) => {
       const name = acceptGuestName(handle.name);
       handle.check?.();
@@ -229,26 +234,29 @@ export class RunningNode implements DwcpNode {
     return [
       ...this.#dependencies.identity.warnings(),
       ...view.fenceWarnings.values(),
-      ...unfinishedStops(vms.knowledge),
+      ...unfinishedStopWarnings(vms.knowledge),
       ...this.#dependencies.embedder.warnings(),
     ];
   }
 
   waitingVms(): readonly WaitingVm[] {
     const { vms, view, log } = this.#node;
-    return log.hasCaughtUp ? waitingVms(vms.knowledge, view.restartObstacles) : [];
+    return log.hasCaughtUp ? vmsAwaitingRestart(vms.knowledge, view.restartObstacles) : [];
   }
 
   hostProblems(): readonly string[] {
-    const unmounted = [...this.#node.view.restartObstacles.values()].filter(
+    const notMountedErrors = [...this.#node.view.restartObstacles.values()].filter(
       ({ code }) => code === 'ERR_DWCP_NOT_MOUNTED',
     );
-    const problems = [this.#node.commands.hookProblem() ?? [], unmounted].flat();
-    const unknown = [...this.#node.view.silent].map(
+    const problems = [this.#node.commands.hookProblem() ?? [], notMountedErrors].flat();
+    const unresponsiveVmProblems = [...this.#node.view.unresponsivePidByVm].map(
       ([vm, pid]) =>
         `${vm} (pid ${pid}) may be running, but cannot be controlled; see the agent's log`,
     );
-    return [...problems.map(({ message, hint }) => `${message}. ${hint}`), ...unknown];
+    return [
+      ...problems.map(({ message, hint }) => `${message}. ${hint}`),
+      ...unresponsiveVmProblems,
+    ];
   }
 
   expiries(): readonly Expiry[] {
@@ -355,12 +363,12 @@ export class RunningNode implements DwcpNode {
   }
 
   stop(): Promise<void> {
-    if (this.#stopped !== null) return this.#stopped;
+    if (this.#stopPromise !== null) return this.#stopPromise;
     // Stopping runs the embedder's abort listeners, which may call `stop` again.
-    let follow = (_stopping: Promise<void>): void => {};
-    this.#stopped = new Promise((resolve) => (follow = resolve));
-    follow(this.#stop());
-    return this.#stopped;
+    let resolveStop = (_stopping: Promise<void>): void => {};
+    this.#stopPromise = new Promise((resolve) => (resolveStop = resolve));
+    resolveStop(this.#stop());
+    return this.#stopPromise;
   }
 
   [Symbol.asyncDispose](): Promise<void> {

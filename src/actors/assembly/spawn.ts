@@ -18,7 +18,7 @@ import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { hasHadIdentity } from '../../protocols/recovery/record.ts';
-import { LARGE_DISKS } from '../../protocols/vmm/disks/copied-disks.ts';
+import { LARGE_DISKS_FEATURE } from '../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
@@ -31,32 +31,32 @@ import type { LinkReport } from '../link/reports.ts';
 import { type ListeningPorts, spawnLinks } from '../link/spawn.ts';
 import { membershipProtocol } from '../membership/membership.ts';
 import { OnDemandLinks } from '../membership/on-demand-links.ts';
-import { PeerBook, readPeers } from '../membership/peers.ts';
-import { Residence } from '../membership/residence.ts';
+import { PeerBook, readLearnedPeers } from '../membership/peers.ts';
+import { HostAddressSync } from '../membership/residence.ts';
 import { EndReports } from '../node/custody/end-reports.ts';
 import { OffRecords } from '../node/custody/off-records.ts';
 import type { CpuBudget } from '../node/governor.ts';
 import { type NodeMessage, nodeActor } from '../node/node.ts';
 import type { NodeActorOptions } from '../node/options.ts';
 import { type Hypervisors, type Recovery, recover } from '../node/recovery.ts';
-import { upgrade } from '../node/upgrade.ts';
+import { upgradeDataDirectory } from '../node/upgrade.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
 import type { Protocol, ProtocolDependencies } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
-import { recordsProtocol } from '../sync/records.ts';
+import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
 import { Adoption } from '../vms/adoption.ts';
 import { SpawnedVms } from '../vms/spawn.ts';
-import { HostVolumes, VOLUMES } from '../volumes/volumes.ts';
+import { HostVolumes, VOLUMES_FEATURE } from '../volumes/volumes.ts';
 import { NodeCommands } from './commands.ts';
 import { linksOptions, peerOptionsFor } from './link-options.ts';
 import { withHostRecord } from './members.ts';
 import { recoveredView } from './recovered-view.ts';
 
-export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];
+export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, hostRecordsProtocol];
 
 /** The node's options, without those that only configure the production I/O implementations. */
 export interface SpawnNodeOptions
@@ -133,25 +133,26 @@ export function spawnNode(
   const voters = votersOf(options);
   const { id } = options;
   const { bootId } = dependencies.vms;
-  const ends = bootId === undefined ? null : new EndReports(id, bootId, storage);
-  recoverLocalState(dependencies, ends, options.dataDir, (recovered) => {
+  const endReports = bootId === undefined ? null : new EndReports(id, bootId, storage);
+  recoverLocalState(dependencies, endReports, options.dataDir, (recovered) => {
     if (!recovered.ok) return done(recovered);
-    readPeers(storage, (met) => {
-      if (!met.ok) return done(met);
+    readLearnedPeers(storage, (storedPeers) => {
+      if (!storedPeers.ok) return done(storedPeers);
       const peers = new PeerBook({
         self: id,
         configured: options.peers,
-        learnedPeers: met.value.length > 0 ? met.value : (options.formerPeers ?? []),
+        learnedPeers:
+          storedPeers.value.length > 0 ? storedPeers.value : (options.formerPeers ?? []),
         meshHostsMax: options.meshHostsMax,
         storage,
-        linkTo: (peer) => peerOptionsFor(options, peer),
+        linkOptionsFor: (peer) => peerOptionsFor(options, peer),
       });
       const opened: Completion<OpenedGroup> = (group) => {
         if (!group.ok) return done(group);
         const { bootCount, cluster } = group.value.boot;
         if (bootCount > 1 && !supportsFormat4(cluster.history.at(-2)?.nonce ?? ''))
-          ends?.markAllUnexplained();
-        const openedState = { recovery: recovered.value, group: group.value, peers, ends };
+          endReports?.markAllUnexplained();
+        const openedState = { recovery: recovered.value, group: group.value, peers, endReports };
         spawnActors(host, options, dependencies, openedState, done);
       };
       openGroup({ ...dependencies, host: id }, voters, options.group?.consensus ?? 'raft', opened);
@@ -161,19 +162,19 @@ export function spawnNode(
 
 function recoverLocalState(
   { storage, hypervisors }: SpawnNodeDependencies,
-  ends: EndReports | null,
+  endReports: EndReports | null,
   dataDir: string,
   done: Completion<Recovery>,
 ): void {
-  upgrade(storage, dataDir, (upgraded) => {
+  upgradeDataDirectory(storage, dataDir, (upgraded) => {
     if (!upgraded.ok) return done(upgraded);
-    if (ends === null) recover(storage, hypervisors, done);
-    else ends.read(() => recover(storage, hypervisors, done, ends));
+    if (endReports === null) recover(storage, hypervisors, done);
+    else endReports.read(() => recover(storage, hypervisors, done, endReports));
   });
 }
 
-interface OpenedState {
-  readonly ends: EndReports | null;
+interface LoadedNodeState {
+  readonly endReports: EndReports | null;
   readonly recovery: Recovery;
   readonly group: OpenedGroup;
   readonly peers: PeerBook;
@@ -183,18 +184,25 @@ function spawnActors(
   host: ActorHost,
   options: SpawnNodeOptions,
   dependencies: SpawnNodeDependencies,
-  opened: OpenedState,
+  opened: LoadedNodeState,
   done: Completion<SpawnedNode>,
 ): void {
-  const { peers, ends } = opened;
+  const { peers, endReports } = opened;
   const view = recoveredView(opened.recovery);
   const links = new PeerLinks();
   const { bootCount, formerIdentity } = opened.group.boot;
-  const wired = { ...dependencies, flags: view.flags };
-  const joined = joinGroup(host, options, wired, opened.group, links);
-  const { ownership, routes, steward, log, guard } = joined;
-  const reach = new OnDemandLinks(host, { self: options.id, log, peers, view, links, routes });
-  const common = {
+  const groupDependencies = { ...dependencies, flags: view.flags };
+  const spawnedGroup = spawnConsensusGroup(host, options, groupDependencies, opened.group, links);
+  const { ownership, routes, steward, log, guard } = spawnedGroup;
+  const onDemandLinks = new OnDemandLinks(host, {
+    self: options.id,
+    log,
+    peers,
+    view,
+    links,
+    routes,
+  });
+  const commonDependencies = {
     self: options.id,
     links,
     ownership,
@@ -203,39 +211,53 @@ function spawnActors(
     random: dependencies.random,
   };
   const volumes =
-    dependencies.vms.volumes && new HostVolumes(host, dependencies.vms.volumes, common);
+    dependencies.vms.volumes && new HostVolumes(host, dependencies.vms.volumes, commonDependencies);
   const hasChangedCluster = (): boolean =>
     !!formerIdentity && !hasHadIdentity(log.machine, formerIdentity);
-  const state = { view, ownership, volumes, ends, hasChangedCluster, recovery: opened.recovery };
-  const { actor, adoption, offRecords } = spawnActor(host, options, dependencies, state, reach);
+  const state = {
+    view,
+    ownership,
+    volumes,
+    endReports,
+    hasChangedCluster,
+    recovery: opened.recovery,
+  };
+  const { actor, adoption, offRecords } = spawnNodeActor(
+    host,
+    options,
+    dependencies,
+    state,
+    onDemandLinks,
+  );
   log.beforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
   log.killVmsExcept = (vmsToKeep) =>
-    void actor.tell({ type: 'removed', kept: vmsToKeep, done: () => {} });
+    void actor.tell({ type: 'removed', allowedVms: vmsToKeep, done: () => {} });
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
-  for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
-  if (volumes) report.register(VOLUMES, volumes.calls, 'lose');
+  for (const [prefix, ref] of Object.entries(onDemandLinks.routes))
+    report.register(prefix, ref, 'lose');
+  if (volumes) report.register(VOLUMES_FEATURE, volumes.calls, 'lose');
   const { protocols = PROTOCOLS } = options;
-  for (const { prefix, spawn } of protocols) {
+  for (const { routePrefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
-      links.send(peer, { from: prefix, to: prefix, body });
+      links.send(peer, { from: routePrefix, to: routePrefix, body });
     const { random, storage, notary, figures } = dependencies;
     const shared = { self: options.id, random, storage, ownership, view, notary, figures };
     const group = {
       bootCount,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
-      onHosts: (listener: () => void) => void log.hostListeners.push(listener),
+      onHostsChanged: (listener: () => void) => void log.hostListeners.push(listener),
       mayBeMember: (peer: string) =>
         peers.has(peer) || !log.hasCaughtUp || log.machine.hosts.get(peer) !== null,
-      needLink: (peer: string) => void reach.use(peer),
+      needLink: (peer: string) => void onDemandLinks.use(peer),
       suspect: (peer: string, reason: string) =>
         void steward.tell({ type: 'suspected', host: peer, reason }),
-      setNeighbours: (hosts: readonly string[]) => reach.setNeighbours(hosts),
+      setNeighbours: (hosts: readonly string[]) => onDemandLinks.setNeighbours(hosts),
     };
     const limits = { memoryLimitBytes: options.placement?.memoryBytes };
-    const given = {
+    const protocolDependencies = {
       ...shared,
       ...limits,
       group,
@@ -244,19 +266,28 @@ function spawnActors(
       log: options.log,
       send,
     };
-    report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
+    report.register(routePrefix, spawn(host, { ...protocolDependencies, applied: log }), 'lose');
   }
   const { random, storage, capacity, solver, wallMs } = dependencies;
   const self = options.id;
-  const wiring = { ...common, volumes, router: report, node: actor };
+  const wiring = { ...commonDependencies, volumes, router: report, node: actor };
   const labels = options.labels ?? {};
-  const planning = { ...wiring, peers, labels, options, capacity, storage, solver, wallMs };
-  const placement = reach.serve(spawnPlacement(host, planning));
+  const placementDependencies = {
+    ...wiring,
+    peers,
+    labels,
+    options,
+    capacity,
+    storage,
+    solver,
+    wallMs,
+  };
+  const placement = onDemandLinks.serve(spawnPlacement(host, placementDependencies));
   const { fencing, shutdown, warn = options.log } = options;
   const vms = new SpawnedVms(host, {
     ...wiring,
     adoption,
-    ends,
+    endReports,
     placement,
     ports: dependencies.vms,
     clock: dependencies.clock,
@@ -264,11 +295,19 @@ function spawnActors(
     shutdown,
     warn,
   });
-  const residence = new Residence({ self: options.id, log, ownership, peers });
-  const isConnected = (peer: string): boolean => view.links.has(peer) || reach.isIdle(peer);
-  const healthOf = (host: string): HostHealth => view.unhealthy.get(host) ?? 'alive';
+  const addressSync = new HostAddressSync({ self: options.id, log, ownership, peers });
+  const isConnected = (peer: string): boolean => view.links.has(peer) || onDemandLinks.isIdle(peer);
+  const healthOf = (host: string): HostHealth => view.unhealthyHosts.get(host) ?? 'alive';
   const call = (address: HostPort, done: Completion<string>): void => peers.call(address, done);
-  const group = { self: options.id, log, ownership, steward, isConnected, healthOf, call };
+  const group = {
+    self: options.id,
+    log,
+    ownership,
+    steward,
+    isConnected,
+    healthOf,
+    dialHost: call,
+  };
   const changes = spawnChanges(host, group);
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
@@ -281,7 +320,7 @@ function spawnActors(
   const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
   const recovery = new RecoveryCommands(host, {
     ...dependencies,
-    ...joined,
+    ...spawnedGroup,
     ...wiring,
     peers,
     offRecords,
@@ -291,7 +330,7 @@ function spawnActors(
     boot: opened.group.boot,
     drains: placement.drains,
     lastImageEpoch: dependencies.vms.lastImageEpoch,
-    awaitsLink: (peer) => reach.use(peer),
+    awaitsLink: (peer) => onDemandLinks.use(peer),
   });
   const spawned = {
     commands,
@@ -310,7 +349,7 @@ function spawnActors(
   const onListening: Completion<ListeningPorts> = (ports) => {
     if (!ports.ok) return done(ports);
     peers.setTransport(transport, { host: options.listen.host, port: ports.value.controlPort });
-    residence.syncAddresses();
+    addressSync.syncAddresses();
     done(
       succeeded({
         ...spawned,
@@ -319,7 +358,7 @@ function spawnActors(
       }),
     );
   };
-  const onCall = (peer: string, address: HostPort): void => {
+  const onIncomingConnection = (peer: string, address: HostPort): void => {
     const { eraVoting, hosts } = log.machine;
     // Under PBFT, an incoming connection from a non-member must not add it to the known peers.
     if (eraVoting.era.engine === 'raft' || hosts.get(peer) !== null)
@@ -329,47 +368,47 @@ function spawnActors(
     ...linksOptions(options, dependencies, peers),
     features: [
       ...protocols.flatMap(({ feature }) => feature ?? []),
-      ...(volumes ? [VOLUMES, LARGE_DISKS] : []),
+      ...(volumes ? [VOLUMES_FEATURE, LARGE_DISKS_FEATURE] : []),
     ],
     report,
     guard,
     onListening,
-    onCall,
-    isNameTaken: (peer) => reach.isNameTaken(peer),
-    onDial: (peer) => peers.dialledBy(peer),
+    onAddressAnnounced: onIncomingConnection,
+    isNameTaken: (peer) => onDemandLinks.isNameTaken(peer),
+    onUnlinkedPeerDial: (peer) => peers.dialledBy(peer),
   });
 }
 
-function joinGroup(
+function spawnConsensusGroup(
   host: ActorHost,
   options: SpawnNodeOptions,
   dependencies: SpawnNodeDependencies & Pick<NodeView, 'flags'>,
   opened: OpenedGroup,
   links: PeerLinks,
 ): SpawnedGroup {
-  const { id, dataDir, group: wished, log: report } = options;
+  const { id, dataDir, group: groupOptions, log: report } = options;
   return spawnGroup(host, {
     ...dependencies,
     ...opened,
     host: id,
     dataDir,
     report,
-    electionMs: wished?.electionMs ?? NODE_DEFAULTS.electionMs,
-    trust: wished?.trust ?? 'all',
-    quarantineAt: wished?.quarantineAt ?? 0,
+    electionMs: groupOptions?.electionMs ?? NODE_DEFAULTS.electionMs,
+    trust: groupOptions?.trust ?? 'all',
+    quarantineAt: groupOptions?.quarantineAt ?? 0,
     send: (peer, envelope) => links.send(peer, envelope),
   });
 }
 
-function spawnActor(
+function spawnNodeActor(
   host: ActorHost,
   options: SpawnNodeOptions,
   { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeDependencies,
   state: Pick<
     NodeActorOptions,
-    'view' | 'recovery' | 'ownership' | 'volumes' | 'ends' | 'hasChangedCluster'
+    'view' | 'recovery' | 'ownership' | 'volumes' | 'endReports' | 'hasChangedCluster'
   >,
-  reach: OnDemandLinks,
+  onDemandLinks: OnDemandLinks,
 ): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly offRecords: OffRecords } {
   const { view, recovery, ownership } = state;
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
@@ -385,7 +424,7 @@ function spawnActor(
       offRecords,
       maxConcurrentMigrations,
       log,
-      awaitsLink: (peer) => reach.use(peer),
+      awaitsLink: (peer) => onDemandLinks.use(peer),
       resumeGraceMs: options.resumeGraceMs ?? NODE_DEFAULTS.resumeGraceMs,
       allowPostcopy: options.allowPostcopy ?? false,
       maxBandwidth: options.maxBandwidth ?? 0,
@@ -400,6 +439,9 @@ function spawnActor(
   };
 }
 
-function cpuBudget(maxCpuPercent: number, usedUs: () => number): { readonly cpu?: CpuBudget } {
-  return maxCpuPercent === 0 ? {} : { cpu: { maxCpuPercent, usedUs } };
+function cpuBudget(
+  maxCpuPercent: number,
+  usedUs: () => number,
+): { readonly cpuBudget?: CpuBudget } {
+  return maxCpuPercent === 0 ? {} : { cpuBudget: { maxCpuPercent, usedUs } };
 }

@@ -29,9 +29,9 @@ import type { Hypervisors } from '../node/recovery.ts';
 import { acceptNodeOptions } from '../options/accept.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
-import { StateCarrier } from '../sync/state/carrier.ts';
-import { NodeAssembly, shutDown } from './assembly.ts';
-import { optionsToJoinFormerPeers, storePeers } from './founder.ts';
+import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
+import { NodeAssembly, shutDownActors } from './assembly.ts';
+import { keepPeersFileUpdated, optionsToJoinFormerPeers } from './founder.ts';
 import { IdentityOnDisk } from './host-identity.ts';
 import { whenRecoveryListed } from './recovered-view.ts';
 import { loadRenewal } from './renewal.ts';
@@ -54,9 +54,9 @@ export interface NodeDependencies {
   readonly capacity: () => HostCapacity;
   readonly figures: () => HostFigures;
   /** Why this host has no RDMA, or null. */
-  readonly rdmaAbsent: () => string | null;
+  readonly rdmaUnavailableReason: () => string | null;
   /** Why the VMs that this process starts would be killed together with its cgroup, or null. */
-  readonly sharedGroup: () => string | null;
+  readonly sharedCgroupReason: () => string | null;
   /**
    * Exposes the node's actors, so that the demo's deliberately dishonest agent can bypass the
    * node's checks.
@@ -100,27 +100,27 @@ export async function startNodeFrom(
   const raftLog = dependencies.makeRaftLog(options.dataDir);
   const pbft = dependencies.makePbft(options.dataDir);
   let assembly: NodeAssembly | undefined;
-  const carrier = new StateCarrier(options.dataDir);
-  const halt = new HaltSignal();
+  const stateCarrier = new StateSnapshotCarrier(options.dataDir);
+  const halt = new HaltRequestLatch();
   const close = async (): Promise<void> => {
-    await (assembly?.close() ?? shutDown(host));
-    await carrier.state.close();
+    await (assembly?.close() ?? shutDownActors(host));
+    await stateCarrier.state.close();
     dependencies.bulk.close();
     await raftLog.close();
     await pbft.close();
     await storage.close();
   };
   try {
-    const rdma = rdmaPlan(options, dependencies.rdmaAbsent);
+    const rdma = rdmaPlan(options, dependencies.rdmaUnavailableReason);
     const renewal = await loadRenewal(options, credentials);
-    const joining = await optionsToJoinFormerPeers(options);
+    const joinOptions = await optionsToJoinFormerPeers(options);
     assembly = new NodeAssembly(options, {
       host,
       stateStore: new FileShelf(join(options.dataDir, 'state')),
       linkSamples: linkSamples(join(options.dataDir, 'links')),
     });
     const admitVms = assembly.holdAdmissions();
-    const protocols = [...assembly.protocols, carrier.state.protocol];
+    const protocols = [...assembly.protocols, stateCarrier.state.protocol];
     const node = await toPromise<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
       // it shows at every log level.
@@ -143,25 +143,25 @@ export async function startNodeFrom(
         wallMs: () => dependencies.clock.wallMs(),
         notary: new CertificateNotary(credentials),
         figures: dependencies.figures,
-        openRaftLog: carrier.serving(raftLog.open),
+        openRaftLog: stateCarrier.serving(raftLog.open),
         capacity: dependencies.capacity,
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
-      spawnNode(host, { ...options, ...joining, log, warn, rdma, protocols }, ports, done);
+      spawnNode(host, { ...options, ...joinOptions, log, warn, rdma, protocols }, ports, done);
     });
     await new Promise<void>((done) => whenRecoveryListed(node.view, dependencies.clock, done));
     if (halt.error !== null) throw halt.error;
     node.view.credentialsExpireWithin = (ms) => refusesPeersWithin(credentials, ms);
-    storePeers(options, node);
+    keepPeersFileUpdated(options, node);
     dependencies.onSpawned?.(node);
-    const identity = new IdentityOnDisk(credentials, dependencies.sharedGroup);
+    const identity = new IdentityOnDisk(credentials, dependencies.sharedCgroupReason);
     const { random, bulk } = dependencies;
     const onStopping = (): void => identity.stopWatching();
     const running = assembly.start(node, { random, bulk, identity, onStopping, close });
     halt.listener = (error) => running.halt(error);
-    const renewing = renewal?.start(node, () => running.reloadIdentity());
-    identity.watch(node.view, logger, renewing);
+    const activeRenewal = renewal?.start(node, () => running.reloadIdentity());
+    identity.watch(node.view, logger, activeRenewal);
     // By then the caller's `await` has continued, and it has had its turn to call `eachVm`.
     setImmediate(admitVms);
     return running;
@@ -176,17 +176,18 @@ export async function startNodeFrom(
  * memory may travel to them unencrypted.
  */
 function warnOfTrustedNetwork(options: StartNodeOptions): void {
-  const trusted = options.peers.filter((peer) => encryptionPolicy(options, peer) === 'off');
-  if (trusted.length === 0) return;
-  const declared = 'the network to these peers was declared trusted: VM memory travels unencrypted';
-  const peers = trusted.map(({ id }) => id);
-  options.logger?.warn({ peers }, `${declared} where the peer declares the same`);
+  const trustedPeers = options.peers.filter((peer) => encryptionPolicy(options, peer) === 'off');
+  if (trustedPeers.length === 0) return;
+  const warningText =
+    'the network to these peers was declared trusted: VM memory travels unencrypted';
+  const peers = trustedPeers.map(({ id }) => id);
+  options.logger?.warn({ peers }, `${warningText} where the peer declares the same`);
 }
 
 /**
  * Remembers a request to halt that arrives during startup, before there is a running node to stop.
  */
-class HaltSignal {
+class HaltRequestLatch {
   error: DwcpError | null = null;
   listener: ((error: DwcpError) => void) | null = null;
 

@@ -8,11 +8,11 @@ import type {
   VmSpec,
   Vms,
 } from '../../ports/vms.ts';
-import type { OpenCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/open-calls.ts';
 import { toPromise } from '../../util/promised.ts';
 import type { NodeCommands } from './commands.ts';
 
-export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains {
+export function domainsFacade(commands: NodeCommands, calls: PendingCalls): Domains {
   return {
     local: (which = 'all') => calls.begin((done) => commands.localDomains(which, done)),
     list: () => toPromise((done) => commands.domains(done)),
@@ -23,9 +23,9 @@ export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains
 
 export class VmsFacade implements Vms {
   readonly #commands: NodeCommands;
-  readonly #calls: OpenCalls;
+  readonly #calls: PendingCalls;
 
-  constructor(commands: NodeCommands, calls: OpenCalls) {
+  constructor(commands: NodeCommands, calls: PendingCalls) {
     this.#commands = commands;
     this.#calls = calls;
   }

@@ -23,7 +23,7 @@ export interface AppliedHooks extends ReplicaHooks {
   readonly application: OwnershipMachine;
 }
 
-export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
+export type OwnershipListener = (vm: string, ownership: VmOwnership | null) => void;
 
 /** The initial state of the log in one era, which is a period with one consensus engine. */
 export interface EraStart {
@@ -31,15 +31,15 @@ export interface EraStart {
   /** The consensus engine of the cluster's first log; default `raft`. */
   readonly engine?: EngineName;
   /** The final state of the previous log, if the cluster has replaced its log before. */
-  readonly lastState?: Uint8Array;
+  readonly stateAfterLastEntry?: Uint8Array;
 }
 
 export function createInitialMachine(
-  beginning: EraStart,
+  eraStart: EraStart,
   onChange: OwnershipListener = () => {},
 ): OwnershipMachine {
-  const machine = new OwnershipMachine({ ...beginning, onChange });
-  if (beginning.lastState !== undefined) machine.beginEra(beginning.lastState);
+  const machine = new OwnershipMachine({ ...eraStart, onChange });
+  if (eraStart.stateAfterLastEntry !== undefined) machine.beginEra(eraStart.stateAfterLastEntry);
   return machine;
 }
 
@@ -51,7 +51,7 @@ interface LogState {
 }
 
 export class AppliedLog {
-  readonly listeners: OwnershipListener[] = [];
+  readonly ownershipListeners: OwnershipListener[] = [];
   /** Called after the host table changes. */
   readonly hostListeners: (() => void)[] = [];
   /** Called after log entries were applied, and when the cluster starts a new log (an era). */
@@ -72,20 +72,20 @@ export class AppliedLog {
   /** Cleanup that a removed host runs before it shuts down. */
   beforeLeaving: (done: () => void) => void = (done) => done();
   /** The hosts whose state digest differs from ours at the same log index. */
-  disagreeing: readonly string[] = [];
+  disagreeingHosts: readonly string[] = [];
   /**
    * Set while this host's replicated state differs from the majority's. Holds the log position of
    * the mismatch, and the VMs that listeners had been told about until then.
    */
-  #outvoted: { readonly at: LogPoint; readonly vms: readonly VmOwnership[] } | null = null;
+  #divergence: { readonly at: LogPoint; readonly vms: readonly VmOwnership[] } | null = null;
   #hostsVersion = 0;
-  #beginning: EraStart;
+  #eraStart: EraStart;
   readonly #onUpdate: (status: ReplicaStatus | null) => void;
-  #reading: LogState | null = null;
+  #activeState: LogState | null = null;
 
   /** `onUpdate` is called after each applied entry and status change of the active state machine. */
-  constructor(beginning: EraStart, onUpdate: (status: ReplicaStatus | null) => void) {
-    this.#beginning = beginning;
+  constructor(eraStart: EraStart, onUpdate: (status: ReplicaStatus | null) => void) {
+    this.#eraStart = eraStart;
     this.#onUpdate = onUpdate;
   }
 
@@ -110,7 +110,7 @@ export class AppliedLog {
    */
   lastState(): OwnershipMachine {
     const { initialVoters } = this.machine.hosts;
-    const copy = new OwnershipMachine({ ...this.#beginning, initialVoters });
+    const copy = new OwnershipMachine({ ...this.#eraStart, initialVoters });
     const { tail } = this.#now;
     if (tail === undefined) copy.restore(this.machine.encode());
     else tail().applyTo(copy);
@@ -127,7 +127,7 @@ export class AppliedLog {
    * diverged host must make no decisions about VMs.
    */
   get outvotedAt(): LogPoint | null {
-    return this.#outvoted?.at ?? null;
+    return this.#divergence?.at ?? null;
   }
 
   /**
@@ -135,14 +135,14 @@ export class AppliedLog {
    * Listeners hear of no VM changes in between, and are brought up to date afterwards.
    */
   setOutvoted(at: LogPoint | null): void {
-    const before = this.#outvoted;
-    this.#outvoted = at === null ? null : { at, vms: this.machine.list() };
+    const before = this.#divergence;
+    this.#divergence = at === null ? null : { at, vms: this.machine.list() };
     if (before !== null) this.#notifyAllVms(before.vms);
   }
 
   get #now(): LogState {
-    this.#reading ??= this.#begin(this.#beginning.initialVoters);
-    return this.#reading;
+    this.#activeState ??= this.#begin(this.#eraStart.initialVoters);
+    return this.#activeState;
   }
 
   /** Hooks for the first replica or follower that applies the log. */
@@ -164,7 +164,7 @@ export class AppliedLog {
       const before = this.#now;
       if (before === next || next.appliedIndex < before.appliedIndex) return;
       if (!mayTakeOver(next.machine)) return;
-      this.#reading = next;
+      this.#activeState = next;
       this.#notifyAllVms(before.machine.list());
       onTakeOver();
     });
@@ -174,10 +174,10 @@ export class AppliedLog {
    * Switches to the state machine of a new era (a new log, possibly under another consensus engine)
    * and notifies all listeners. Call it after the previous engine has stopped.
    */
-  beginEra(beginning: EraStart): void {
+  beginEra(eraStart: EraStart): void {
     const before = this.machine;
-    this.#beginning = beginning;
-    this.#reading = this.#begin(beginning.initialVoters);
+    this.#eraStart = eraStart;
+    this.#activeState = this.#begin(eraStart.initialVoters);
     this.#hostsVersion = -1;
     this.#notifyAllVms(before.list());
     this.hooks().onApplied(0);
@@ -211,34 +211,34 @@ export class AppliedLog {
   }
 
   #begin(initialVoters: readonly string[]): LogState {
-    let reading: LogState | undefined;
-    const machine = createInitialMachine({ ...this.#beginning, initialVoters }, (vm, now) => {
-      if (this.#reading === reading) this.#notifyVm(vm, now);
+    let logState: LogState | undefined;
+    const machine = createInitialMachine({ ...this.#eraStart, initialVoters }, (vm, ownership) => {
+      if (this.#activeState === logState) this.#notifyVm(vm, ownership);
     });
-    reading = { machine, appliedIndex: 0, status: null };
-    return reading;
+    logState = { machine, appliedIndex: 0, status: null };
+    return logState;
   }
 
-  #hooksOf(reading: LogState, onApplied: () => void): AppliedHooks {
+  #hooksOf(logState: LogState, onApplied: () => void): AppliedHooks {
     return {
-      application: reading.machine,
+      application: logState.machine,
       onTail: (tail) => {
-        reading.tail = tail;
+        logState.tail = tail;
       },
       onStatus: (status) => {
-        const isSame = votersKey(reading.status) === votersKey(status);
-        reading.status = status;
-        if (this.#now !== reading) return;
+        const hasSameVoters = votersKey(logState.status) === votersKey(status);
+        logState.status = status;
+        if (this.#now !== logState) return;
         this.#onUpdate(status);
-        if (!isSame) for (const listener of this.voterListeners) listener();
+        if (!hasSameVoters) for (const listener of this.voterListeners) listener();
       },
       onApplied: (index) => {
-        reading.appliedIndex = index;
+        logState.appliedIndex = index;
         onApplied();
-        if (this.#now !== reading) return;
-        this.#onUpdate(reading.status);
+        if (this.#now !== logState) return;
+        this.#onUpdate(logState.status);
         for (const listener of this.entryListeners) listener();
-        const { version } = reading.machine.hosts;
+        const { version } = logState.machine.hosts;
         if (version === this.#hostsVersion) return;
         this.#hostsVersion = version;
         for (const listener of this.hostListeners) listener();
@@ -252,9 +252,9 @@ export class AppliedLog {
     for (const vm of machine.list()) this.#notifyVm(vm.vm, vm);
   }
 
-  #notifyVm(vm: string, now: VmOwnership | null): void {
-    if (this.#outvoted !== null) return;
-    for (const listener of this.listeners) listener(vm, now);
+  #notifyVm(vm: string, ownership: VmOwnership | null): void {
+    if (this.#divergence !== null) return;
+    for (const listener of this.ownershipListeners) listener(vm, ownership);
   }
 }
 

@@ -53,20 +53,20 @@ export function auditorActor(options: AuditorOptions): SpawnOptions<Auditor, Aud
 
 class Auditor {
   readonly #options: AuditorOptions;
-  readonly #core: DigestComparison;
-  readonly #linked = new Set<string>();
+  readonly #comparison: DigestComparison;
+  readonly #linkedPeers = new Set<string>();
   /**
    * True from the first newly applied entry until the log is idle again. It avoids sending the
    * actor one `applied` message per entry.
    */
-  #isAwake = false;
+  #isAwaitingIdle = false;
   /** A large state takes many turns to hash. The indexes that pass meanwhile are not compared. */
   #isHashing = false;
 
   constructor(options: AuditorOptions, context: Context) {
     this.#options = options;
     const { host, log } = options;
-    this.#core = new DigestComparison(host, log.outvotedAt);
+    this.#comparison = new DigestComparison(host, log.outvotedAt);
     const tell = context.listener<AuditorMessage>((message) => message);
     const onEntries = (): void => {
       if (!log.machine.isUpgraded) return;
@@ -74,7 +74,7 @@ class Auditor {
       if (log.point.index % DIGEST_EVERY_ENTRIES === 0) {
         this.#hash((state) => tell({ type: 'computed', state }));
       }
-      if (!this.#isAwake) this.#isAwake = tell({ type: 'applied' }) === 'accepted';
+      if (!this.#isAwaitingIdle) this.#isAwaitingIdle = tell({ type: 'applied' }) === 'accepted';
     };
     log.entryListeners.push(onEntries);
     context.effect(onEntries);
@@ -91,10 +91,10 @@ class Auditor {
       case 'envelope':
         return this.#onMessage(message.peer, message.envelope.body ?? new Uint8Array());
       case 'linkUp':
-        this.#linked.add(message.peer);
+        this.#linkedPeers.add(message.peer);
         return this.#sendLatest(message.peer);
       case 'linkDown':
-        return void this.#linked.delete(message.peer);
+        return void this.#linkedPeers.delete(message.peer);
     }
   }
 
@@ -107,11 +107,11 @@ class Auditor {
     const { log } = this.#options;
     if (compareLogPoints(log.point, since) !== 0 || this.#isHashing)
       return this.#awaitIdle(context);
-    this.#isAwake = false;
-    let take = (state: StateDigest): unknown => this.#onDigestComputed(state);
-    this.#hash((state) => take(state));
+    this.#isAwaitingIdle = false;
+    let deliverDigest = (state: StateDigest): unknown => this.#onDigestComputed(state);
+    this.#hash((state) => deliverDigest(state));
     // A result that comes in a later turn must be a message.
-    take = (state) => context.self.tell({ type: 'computed', state });
+    deliverDigest = (state) => context.self.tell({ type: 'computed', state });
   }
 
   #hash(done: (state: StateDigest) => void): void {
@@ -127,15 +127,15 @@ class Auditor {
 
   #onDigestComputed(state: StateDigest): void {
     const { hosts } = this.#options.log.machine;
-    this.#core.keepOnly((host) => hosts.has(host));
-    this.#perform(this.#core.step({ type: 'computed', state, voters: this.#voters() }));
-    for (const peer of this.#linked) this.#sendLatest(peer);
+    this.#comparison.keepOnly((host) => hosts.has(host));
+    this.#perform(this.#comparison.step({ type: 'computed', state, voters: this.#voters() }));
+    for (const peer of this.#linkedPeers) this.#sendLatest(peer);
   }
 
   #onMessage(peer: string, body: Uint8Array): void {
     const state = decodeDigest(body);
     if (state === null) return;
-    this.#perform(this.#core.step({ type: 'reported', peer, state, voters: this.#voters() }));
+    this.#perform(this.#comparison.step({ type: 'reported', peer, state, voters: this.#voters() }));
   }
 
   #voters(): readonly string[] {
@@ -143,14 +143,14 @@ class Auditor {
   }
 
   #sendLatest(peer: string): void {
-    const { latest } = this.#core;
+    const { latest } = this.#comparison;
     if (latest === null) return;
     this.#options.send(peer, { from: DIGEST_PATH, to: DIGEST_PATH, body: encodeDigest(latest) });
   }
 
   #perform(effects: readonly DigestEffect[]): void {
     const { host, log, report } = this.#options;
-    log.disagreeing = this.#core.disagreeingHosts;
+    log.disagreeingHosts = this.#comparison.disagreeingHosts;
     for (const effect of effects) {
       // The agent logs any report with `what: 'different'` at error level.
       if (effect.type === 'mismatch') {

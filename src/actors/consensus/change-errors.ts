@@ -3,7 +3,7 @@ import type { GroupMember } from '../../ports/group/group.ts';
 import type { OwnershipRefusal } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-const REFUSALS: Partial<Record<OwnershipRefusal, string>> = {
+const REFUSAL_MESSAGES: Partial<Record<OwnershipRefusal, string>> = {
   unknownVm: 'no such VM is registered',
   unknownHost: 'no such host is in the cluster',
   otherSeat: 'a host is not a voter, or is still being promoted to one',
@@ -15,7 +15,7 @@ const REFUSALS: Partial<Record<OwnershipRefusal, string>> = {
 export function changeRejectedError(code: OwnershipRefusal): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CONFIG',
-    `the cluster rejected the change: ${REFUSALS[code] ?? code}`,
+    `the cluster rejected the change: ${REFUSAL_MESSAGES[code] ?? code}`,
     {
       hint: 'Check the current hosts and try again: dwcp group list',
     },

@@ -17,7 +17,7 @@ import type { HostPort } from '../../ports/transport.ts';
 import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
@@ -48,7 +48,7 @@ export interface ChangesOptions {
   readonly isConnected: (host: string) => boolean;
   readonly healthOf: (host: string) => HostHealth;
   /** Connects to the host at `address` as a peer, and completes with its name. */
-  readonly call: (address: HostPort, done: Completion<string>) => void;
+  readonly dialHost: (address: HostPort, done: Completion<string>) => void;
 }
 
 /** A callback that receives the cluster's hosts once the requested voter set is in effect. */
@@ -81,32 +81,32 @@ interface JoinRequest {
 interface ActiveChange {
   readonly change: MembershipChange | JoinRequest;
   readonly done: ChangeCompletion;
-  readonly untilUs: number;
+  readonly deadlineUs: number;
 }
 
 type ChangesContext = ActorContext<ChangesMessage>;
 
-const TIMEOUT_MS = 5_000;
+const PROPOSAL_TIMEOUT_MS = 5_000;
 /**
  * How long a cluster change may take before it is reported as failed. It must allow a new voter to
  * fetch a snapshot, without keeping the operator waiting too long.
  */
-const WATCH_US = 25_000_000;
+const CHANGE_TIMEOUT_US = 25_000_000;
 const POLL_INTERVAL_US = 50_000;
 /**
  * How long to delay a host's removal when it still seems to hold a VM's last copy. The log records
  * a completed migration slightly after the destination starts running the VM.
  */
-const REPORT_WITHIN_US = 2_000_000;
+const REMOVAL_DELAY_US = 2_000_000;
 
 export function spawnChanges(
   host: { spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M> },
   options: ChangesOptions,
 ): ActorRef<ChangesMessage> {
-  return host.spawn<Changes, ChangesMessage>({
+  return host.spawn<GroupChangeActor, ChangesMessage>({
     name: 'group-changes',
     mailboxLimit: 64,
-    initialState: () => new Changes(options),
+    initialState: () => new GroupChangeActor(options),
     behavior: (changes, message, context) => {
       changes.receive(message, context);
       return changes;
@@ -141,10 +141,10 @@ export function membersOf({
   );
 }
 
-class Changes {
+class GroupChangeActor {
   readonly #options: ChangesOptions;
   #activeChange: ActiveChange | null = null;
-  #isWaiting = false;
+  #isDelayingRemoval = false;
 
   constructor(options: ChangesOptions) {
     this.#options = options;
@@ -178,11 +178,11 @@ class Changes {
 
   #begin(message: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
     const { change, done, hasWaited = false } = message;
-    if (hasWaited) this.#isWaiting = false;
-    else if (!this.#isWaiting && this.#vmsWithLastCopy(change).length > 0) {
-      this.#isWaiting = true;
+    if (hasWaited) this.#isDelayingRemoval = false;
+    else if (!this.#isDelayingRemoval && this.#vmsWithLastCopy(change).length > 0) {
+      this.#isDelayingRemoval = true;
       const deferredMessage = { ...message, hasWaited: true } as const;
-      return context.setTimer('report', context.nowUs() + REPORT_WITHIN_US, deferredMessage);
+      return context.setTimer('report', context.nowUs() + REMOVAL_DELAY_US, deferredMessage);
     }
     const changesVoters =
       change.type === 'add' || change.type === 'remove' || change.type === 'replace';
@@ -191,7 +191,7 @@ class Changes {
     const refusal =
       this.#activeChange === null ? this.#refusal(change) : busyErrorFor(this.#activeChange.change);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    this.#activeChange = { change, done, untilUs: context.nowUs() + WATCH_US };
+    this.#activeChange = { change, done, deadlineUs: context.nowUs() + CHANGE_TIMEOUT_US };
     this.#propose(commandOf(change), context);
   }
 
@@ -206,15 +206,15 @@ class Changes {
     return machine.vmsOnHost(change.host).length > 0 ? [] : machine.vmsWithLastCopyOn(change.host);
   }
 
-  #askSteward(change: GroupChange, changed: ChangeCompletion): void {
+  #askSteward(change: GroupChange, onChanged: ChangeCompletion): void {
     const done: Completion<void> = (outcome) =>
-      changed(outcome.ok ? succeeded(membersOf(this.#options)) : outcome);
+      onChanged(outcome.ok ? succeeded(membersOf(this.#options)) : outcome);
     if (this.#options.steward.tell({ type: 'change', change, done }) !== 'accepted')
       done(failed(changeInProgressError(change.type)));
   }
 
   #join({ address, done }: ChangesMessage & { type: 'join' }, context: ChangesContext): void {
-    const { self, log, call } = this.#options;
+    const { self, log, dialHost } = this.#options;
     const voters = log.group().voters.join(', ');
     const refusal =
       this.#activeChange !== null
@@ -224,22 +224,22 @@ class Changes {
               'ERR_DWCP_CONFIG',
               `"${self}" is already in a cluster, whose voters are ${voters}`,
               {
-                hint: `To join another cluster, remove this host from its current one and give it an empty data directory. ${KEEP_OLD_DIRECTORY}`,
+                hint: `To join another cluster, remove this host from its current one and give it an empty data directory. ${KEEP_OLD_DIRECTORY_HINT}`,
               },
             )
           : null;
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    const untilUs = context.nowUs() + WATCH_US;
-    this.#activeChange = { change: { type: 'join', host: self }, done, untilUs };
-    const called = context.completion<string>((outcome) => ({ type: 'called', outcome }));
-    context.effect(() => call(address, called));
+    const deadlineUs = context.nowUs() + CHANGE_TIMEOUT_US;
+    this.#activeChange = { change: { type: 'join', host: self }, done, deadlineUs };
+    const onDialled = context.completion<string>((outcome) => ({ type: 'called', outcome }));
+    context.effect(() => dialHost(address, onDialled));
   }
 
   #propose(command: HostCommand, context: ChangesContext): void {
-    const answered = context.completion<OwnershipAnswer>((outcome) => {
+    const onAnswer = context.completion<OwnershipAnswer>((outcome) => {
       return { type: 'answered', outcome };
     });
-    context.effect(() => this.#options.ownership.propose(command, TIMEOUT_MS, answered));
+    context.effect(() => this.#options.ownership.propose(command, PROPOSAL_TIMEOUT_MS, onAnswer));
   }
 
   #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: ChangesContext): void {
@@ -262,14 +262,17 @@ class Changes {
     const { change } = activeChange;
     // A voter that removes itself never receives the final configuration, so it cannot wait for
     // that. Its removal counts as done once it is about to shut down.
-    const isLeave = change.type === 'remove' && change.host === self;
-    const isOwnEnd = log.isLeaving && change.type !== 'add' && change.host === self;
-    const isComplete = !isLeave && log.status?.isReconfiguring !== true;
-    if (isOwnEnd || (isComplete && isDone(change, log.group().voters, members))) {
+    const isSelfRemoval = change.type === 'remove' && change.host === self;
+    const isOwnRemovalDone = log.isLeaving && change.type !== 'add' && change.host === self;
+    const isVoterSetStable = !isSelfRemoval && log.status?.isReconfiguring !== true;
+    if (
+      isOwnRemovalDone ||
+      (isVoterSetStable && hasTakenEffect(change, log.group().voters, members))
+    ) {
       return this.#end(succeeded(members), context);
     }
     const nowUs = context.nowUs();
-    if (nowUs < activeChange.untilUs) {
+    if (nowUs < activeChange.deadlineUs) {
       return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
     }
     this.#giveUp(activeChange.change, context);
@@ -278,9 +281,10 @@ class Changes {
   /** Fails a change that timed out, and withdraws a learner that did not catch up. */
   #giveUp(change: MembershipChange | JoinRequest, context: ChangesContext): void {
     if (change.type === 'join') {
-      const behind = this.#options.log.machine.hostsUnableToApply(null);
-      if (behind.length > 0) return this.#end(failed(upgradeRequiredError(behind)), context);
-      const what = `"${change.host}" could not join the cluster within ${WATCH_US / 1e6} s: ${this.#options.log.group().problem}`;
+      const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(null);
+      if (hostsNeedingUpgrade.length > 0)
+        return this.#end(failed(upgradeRequiredError(hostsNeedingUpgrade)), context);
+      const what = `"${change.host}" could not join the cluster within ${CHANGE_TIMEOUT_US / 1e6} s: ${this.#options.log.group().problem}`;
       const hint = 'The agent keeps trying. Check the result with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
     }
@@ -292,9 +296,9 @@ class Changes {
     }
     const host = newcomerOf(change);
     const { ownership } = this.#options;
-    const withdraw = { type: 'seat', host, seat: 'none', replaces: null } as const;
-    context.effect(() => ownership.propose(withdraw, null, () => {}));
-    const what = `"${host}" did not catch up with the cluster's log within ${WATCH_US / 1e6} s, so it was not made a voter`;
+    const withdrawCommand = { type: 'seat', host, seat: 'none', replaces: null } as const;
+    context.effect(() => ownership.propose(withdrawCommand, null, () => {}));
+    const what = `"${host}" did not catch up with the cluster's log within ${CHANGE_TIMEOUT_US / 1e6} s, so it was not made a voter`;
     const hint = `Run "dwcp status" on ${host} to see why, then try again.`;
     this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
   }
@@ -313,20 +317,25 @@ class Changes {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();
     if (leader === null) return noLeaderError(problem);
-    const behind = this.#options.log.machine.hostsUnableToApply(commandOf(change));
-    if (behind.length > 0) return upgradeRequiredError(behind);
+    const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(commandOf(change));
+    if (hostsNeedingUpgrade.length > 0) return upgradeRequiredError(hostsNeedingUpgrade);
     if (change.type !== 'add') {
-      const old = members.find(({ host }) => host === change.host);
-      if (old === undefined || (change.type === 'replace' && old.vote !== 'yes')) {
+      const departingMember = members.find(({ host }) => host === change.host);
+      if (
+        departingMember === undefined ||
+        (change.type === 'replace' && departingMember.vote !== 'yes')
+      ) {
         return unknownHostError(
           change.host,
           change.type === 'replace' ? 'is not a voter' : 'is not in the cluster',
         );
       }
-      if (old.vms.length > 0 && change.hostIsFenced !== true) return hostOwnsVmsError(old);
-      if (old.vms.length > 0 && old.connected !== false) return hostStillAliveError(old);
-      const lastCopies = this.#vmsWithLastCopy(change);
-      if (lastCopies.length > 0) return lastCopiesError(change.host, lastCopies);
+      if (departingMember.vms.length > 0 && change.hostIsFenced !== true)
+        return hostOwnsVmsError(departingMember);
+      if (departingMember.vms.length > 0 && departingMember.connected !== false)
+        return hostStillAliveError(departingMember);
+      const vmsWithLastCopy = this.#vmsWithLastCopy(change);
+      if (vmsWithLastCopy.length > 0) return lastCopiesError(change.host, vmsWithLastCopy);
     }
     if (change.type !== 'remove') {
       const host = newcomerOf(change);
@@ -363,19 +372,19 @@ function quorumRefusal(
   });
 }
 
-function isDone(
+function hasTakenEffect(
   change: MembershipChange | JoinRequest,
   voters: readonly string[],
   members: readonly GroupMember[],
 ): boolean {
-  const votes = (host: string): boolean => {
+  const isVoter = (host: string): boolean => {
     return (
       voters.includes(host) && members.some((each) => each.host === host && each.vote === 'yes')
     );
   };
   if (change.type === 'join') return members.some(({ host }) => host === change.host);
   if (change.type === 'remove') return !voters.includes(change.host);
-  return votes(newcomerOf(change)) && (change.type === 'add' || !voters.includes(change.host));
+  return isVoter(newcomerOf(change)) && (change.type === 'add' || !voters.includes(change.host));
 }
 
 function newcomerOf(change: MembershipChange): string {

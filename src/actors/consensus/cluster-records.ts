@@ -5,10 +5,10 @@ import type { Introduction } from '../../protocols/consensus/introduction.ts';
 import type { PastStart } from '../../protocols/consensus/start-verdict.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
-import { corruptRecordError, encode, type Records } from './record-fields.ts';
+import { corruptRecordError, encodeJsonRecord, type OwnerRecordReader } from './record-fields.ts';
 
 export interface StoredClusterState {
-  readonly known: Introduction;
+  readonly introduction: Introduction;
   readonly history: readonly PastStart[];
   readonly outvotedAt: LogPoint | null;
 }
@@ -27,15 +27,18 @@ const OUTVOTED_KEY = 'owner/outvoted';
  * to detect a directory restored from a backup. A copy that is started more often than this without
  * contacting a peer goes undetected.
  */
-const HISTORY_MAX = 256;
+const START_HISTORY_MAX = 256;
 
 /**
  * Reads what the data directory has stored about itself and its cluster. A directory without an id
  * gets one from `newId`. Throws `ERR_DWCP_CORRUPT` if a record is unreadable.
  */
-export function readStoredClusterState(records: Records, newId: () => string): StoredClusterState {
+export function readStoredClusterState(
+  records: OwnerRecordReader,
+  newId: () => string,
+): StoredClusterState {
   const { id = newId(), history = [] } = records.fields(DIRECTORY_KEY) ?? {};
-  if (typeof id !== 'string' || !isHistory(history)) throw corruptRecordError(DIRECTORY_KEY);
+  if (typeof id !== 'string' || !isStartHistory(history)) throw corruptRecordError(DIRECTORY_KEY);
   const bytes = records.bytes(CLUSTER_KEY);
   const introduction = bytes === null ? { identity: null, starts: [] } : decodeIntroduction(bytes);
   if (introduction === null) throw corruptRecordError(CLUSTER_KEY);
@@ -45,7 +48,7 @@ export function readStoredClusterState(records: Records, newId: () => string): S
     throw corruptRecordError(OUTVOTED_KEY);
   }
   const starts = history.map(({ life, nonce }) => ({ bootCount: life, nonce }));
-  return { known: { ...introduction, directoryId: id }, history: starts, outvotedAt };
+  return { introduction: { ...introduction, directoryId: id }, history: starts, outvotedAt };
 }
 
 /**
@@ -54,21 +57,25 @@ export function readStoredClusterState(records: Records, newId: () => string): S
  */
 export function withStart(clusterState: StoredClusterState, start: PastStart): StoredClusterState {
   const earlierStarts = clusterState.history.filter(({ bootCount }) => bootCount < start.bootCount);
-  return { ...clusterState, history: [...earlierStarts, start].slice(-HISTORY_MAX) };
+  return { ...clusterState, history: [...earlierStarts, start].slice(-START_HISTORY_MAX) };
 }
 
 export function storeDirectoryRecord(
   storage: Storage,
-  { known: introduction, history }: StoredClusterState,
+  { introduction, history }: StoredClusterState,
   done: Completion<void>,
 ): void {
   const stored = history.map(({ bootCount, nonce }): StoredStart => ({ life: bootCount, nonce }));
-  storage.put(DIRECTORY_KEY, encode({ id: introduction.directoryId, history: stored }), done);
+  storage.put(
+    DIRECTORY_KEY,
+    encodeJsonRecord({ id: introduction.directoryId, history: stored }),
+    done,
+  );
 }
 
 export function storeOutvoted(storage: Storage, at: LogPoint | null, done: Completion<void>): void {
   if (at === null) storage.remove(OUTVOTED_KEY, done);
-  else storage.put(OUTVOTED_KEY, encode(at), done);
+  else storage.put(OUTVOTED_KEY, encodeJsonRecord(at), done);
 }
 
 /**
@@ -78,7 +85,7 @@ export function storeOutvoted(storage: Storage, at: LogPoint | null, done: Compl
 export class IntroductionStore {
   readonly #storage: Storage;
   readonly #onFailure: (error: DwcpError) => void;
-  #waiting: Introduction | null = null;
+  #queuedIntroduction: Introduction | null = null;
   #isWriting = false;
 
   constructor(storage: Storage, onFailure: (error: DwcpError) => void) {
@@ -87,18 +94,18 @@ export class IntroductionStore {
   }
 
   store(introduction: Introduction): void {
-    this.#waiting = this.#isWriting ? introduction : null;
+    this.#queuedIntroduction = this.#isWriting ? introduction : null;
     if (this.#isWriting) return;
     this.#isWriting = true;
     this.#storage.put(CLUSTER_KEY, encodeIntroduction(introduction), (outcome) => {
       this.#isWriting = false;
       if (!outcome.ok) this.#onFailure(outcome.error);
-      if (this.#waiting !== null) this.store(this.#waiting);
+      if (this.#queuedIntroduction !== null) this.store(this.#queuedIntroduction);
     });
   }
 }
 
-function isHistory(value: unknown): value is readonly StoredStart[] {
+function isStartHistory(value: unknown): value is readonly StoredStart[] {
   const isStart = (each: Partial<StoredStart> | null): boolean =>
     Number.isSafeInteger(each?.life) && typeof each?.nonce === 'string';
   return Array.isArray(value) && value.every(isStart);

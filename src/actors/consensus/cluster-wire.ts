@@ -8,12 +8,12 @@ import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import {
   type Introduction,
   KNOWN_STARTS_MAX,
-  type KnownStart,
+  type KnownAgentStart,
 } from '../../protocols/consensus/introduction.ts';
-import { isIdentity } from '../../protocols/ownership/upgrade.ts';
+import { isClusterId } from '../../protocols/ownership/upgrade.ts';
 import { FORMER_IDENTITIES_MAX } from '../../protocols/recovery/record.ts';
 
-const TEXT_MAX = 255;
+const TEXT_LENGTH_MAX = 255;
 
 export function encodeIntroduction(introduction: Introduction): Uint8Array {
   const { identity, directoryId, starts, formerIdentities = [], exclusion } = introduction;
@@ -32,9 +32,9 @@ export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
   const wire = tryDecode(() => dwcp.Introduction.decode(bytes));
   if (wire === null || wire.directoryId === '' || !isWithinTextLimit(wire.directoryId)) return null;
   const { identity, directoryId } = wire;
-  if (wire.starts.length > KNOWN_STARTS_MAX || (identity && !isIdentity(identity))) return null;
+  if (wire.starts.length > KNOWN_STARTS_MAX || (identity && !isClusterId(identity))) return null;
   const starts = wire.starts.map(
-    ({ host, number, era, life, nonce }): KnownStart => ({
+    ({ host, number, era, life, nonce }): KnownAgentStart => ({
       host: host ?? '',
       number: Number(number),
       era: Number(era),
@@ -42,12 +42,12 @@ export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
       nonce: nonce ?? '',
     }),
   );
-  const isSound = starts.every(
+  const areStartsValid = starts.every(
     ({ host, nonce }) => isWithinTextLimit(host) && isWithinTextLimit(nonce),
   );
   const { formerIdentities, exclusion } = wire;
-  if (!isSound || formerIdentities.length > FORMER_IDENTITIES_MAX) return null;
-  if (!formerIdentities.every(isIdentity)) return null;
+  if (!areStartsValid || formerIdentities.length > FORMER_IDENTITIES_MAX) return null;
+  if (!formerIdentities.every(isClusterId)) return null;
   return {
     identity: identity || null,
     directoryId,
@@ -69,7 +69,7 @@ export function decodeDigest(bytes: Uint8Array): StateDigest | null {
 }
 
 function isWithinTextLimit(text: string): boolean {
-  return text.length <= TEXT_MAX;
+  return text.length <= TEXT_LENGTH_MAX;
 }
 
 function tryDecode<T>(decode: () => T): T | null {

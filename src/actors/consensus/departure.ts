@@ -6,7 +6,7 @@
  */
 import type { Storage } from '../../ports/storage.ts';
 import {
-  type Departure,
+  type DepartureDecision,
   type DepartureFacts,
   decideDeparture,
 } from '../../protocols/consensus/departure.ts';
@@ -41,9 +41,9 @@ export function departureActor(
     name: 'departure',
     mailboxLimit: 1,
     initialState: () => new DepartureActor(options),
-    behavior: (departing, _, context) => {
-      departing.check(context);
-      return departing;
+    behavior: (actor, _, context) => {
+      actor.check(context);
+      return actor;
     },
   };
 }
@@ -52,34 +52,34 @@ class DepartureActor {
   readonly #options: DepartureOptions;
   #leaderlessSinceUs: number | null = null;
   #leavingSinceUs: number | null = null;
-  #isOver = false;
+  #isShuttingDown = false;
 
   constructor(options: DepartureOptions) {
     this.#options = options;
   }
 
   check(context: ActorContext<DepartureMessage>): void {
-    if (this.#isOver) return;
+    if (this.#isShuttingDown) return;
     const { log } = this.#options;
     const nowUs = context.nowUs();
     const facts = this.#options.facts();
-    const isAdrift = facts.isDismissed && log.group().leader === null;
-    this.#leaderlessSinceUs = isAdrift ? (this.#leaderlessSinceUs ?? nowUs) : null;
+    const isRemovedAndLeaderless = facts.isDismissed && log.group().leader === null;
+    this.#leaderlessSinceUs = isRemovedAndLeaderless ? (this.#leaderlessSinceUs ?? nowUs) : null;
     const leaderlessUs = nowUs - (this.#leaderlessSinceUs ?? nowUs);
-    const step = decideDeparture({ ...facts, leaderlessUs });
-    log.isLeaving = step !== 'stay';
+    const decision = decideDeparture({ ...facts, leaderlessUs });
+    log.isLeaving = decision !== 'stay';
     this.#leavingSinceUs = log.isLeaving ? (this.#leavingSinceUs ?? nowUs) : null;
     if (this.#leavingSinceUs !== null && nowUs - this.#leavingSinceUs >= LINGER_US) {
-      this.#isOver = true;
-      return context.effect(() => log.beforeLeaving(() => this.#halt(step)));
+      this.#isShuttingDown = true;
+      return context.effect(() => log.beforeLeaving(() => this.#halt(decision)));
     }
     if (!facts.isDismissed && !log.isLeaving) return;
     context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
   }
 
-  #halt(step: Departure): void {
+  #halt(decision: DepartureDecision): void {
     const { host, storage, onHalt } = this.#options;
-    if (step === 'giveUp') return onHalt(removalUnconfirmedError(host));
+    if (decision === 'giveUp') return onHalt(removalUnconfirmedError(host));
     storeDismissed(storage, () => onHalt(hostRemovedError(host)));
   }
 }

@@ -21,7 +21,7 @@ import type { StoredReplicaIdentity } from './owner-records.ts';
  */
 export type Engine<Own> = (
   dependencies: EngineDependencies & Own,
-  place: EraMembership,
+  membership: EraMembership,
   done: Completion<OpenedEngine>,
 ) => void;
 
@@ -30,9 +30,9 @@ export interface OpenedEngine {
    * Whether the record under this host's name in `machine` belongs to an earlier host that had the
    * same name but another data directory.
    */
-  readonly isOfNamesake: (machine: OwnershipMachine) => boolean;
+  readonly listsNamesakeHost: (machine: OwnershipMachine) => boolean;
   /** This host's replica number when the log was started, or null if it has no replica. */
-  readonly number: number | null;
+  readonly replicaNumber: number | null;
   /**
    * Starts this host's replica. Returns null if this host takes no part in this log's consensus.
    */
@@ -56,12 +56,12 @@ export interface EraMembership {
   /** The cluster's initial voters. Empty until this host has learned about its cluster. */
   readonly initialVoters: readonly string[];
   /** The replicated state from which this log starts. */
-  readonly first: OwnershipMachine;
+  readonly initialState: OwnershipMachine;
   /**
    * The replica number of an earlier host with the same name as this host, if the log's initial
-   * state (`first`) lists such a host.
+   * state (`initialState`) lists such a host.
    */
-  readonly namesake: number | null;
+  readonly namesakeReplicaNumber: number | null;
   /**
    * This host's stored replica number, if it became a Raft voter or learner after the era began.
    */
@@ -94,14 +94,17 @@ export interface Conviction {
 }
 
 /** How many hex digits of the digest go into the consensus group's name. */
-const GROUP_DIGITS = 16;
+const GROUP_NAME_HEX_DIGITS = 16;
 
 /**
  * The consensus group's name, used in messages and log files. It is derived from the initial
  * voters' names, so two clusters that were bootstrapped with the same host names share it.
  * `protocols/consensus/introduction.ts` tells such clusters apart.
  */
-export function groupOf(initialVoters: readonly string[], digest: SnapshotDigest): string {
+export function consensusGroupNameOf(
+  initialVoters: readonly string[],
+  digest: SnapshotDigest,
+): string {
   const name = digest(new TextEncoder().encode(initialVoters.join('\n')));
-  return `owners-${name.slice(0, GROUP_DIGITS)}`;
+  return `owners-${name.slice(0, GROUP_NAME_HEX_DIGITS)}`;
 }

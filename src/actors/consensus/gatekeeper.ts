@@ -4,24 +4,24 @@
  */
 
 import {
+  areDifferentClusters,
   areSiblingClusters,
-  areTwoClusters,
   type IntroducedHost,
   type Introduction,
   isOtherDirectory,
   isSuccessorCluster,
-  type KnownStart,
+  type KnownAgentStart,
   knownStartOf,
   updateIntroduction,
 } from '../../protocols/consensus/introduction.ts';
 import {
-  type OwnStart,
+  decideStartVerdict,
+  type OwnStartRecord,
   type PeerStartReport,
   type ReplicaIdentity,
-  startVerdict,
 } from '../../protocols/consensus/start-verdict.ts';
 import { directoryIdOf, LATEST_FORMAT } from '../../protocols/ownership/upgrade.ts';
-import { absentHosts, recoveryOf } from '../../protocols/recovery/record.ts';
+import { absentHosts, recoveryRecordOf } from '../../protocols/recovery/record.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { LinkGuard } from '../link/spawn.ts';
@@ -41,23 +41,23 @@ export const INTRODUCTION_PATH = 'introduction';
 
 export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
   readonly host: string;
-  readonly start: OwnStart;
+  readonly start: OwnStartRecord;
   /**
    * The cluster's identity and the voters' latest agent starts, as stored before this agent
    * restarted. They are needed at startup, when reading them from the log may lack a quorum.
    */
-  readonly known: Introduction;
+  readonly storedIntroduction: Introduction;
   readonly storeIntroduction: (introduction: Introduction) => void;
   /** This host's replica number and the voters it started with, or null if it has no replica. */
   readonly replicaIdentity: () => ReplicaIdentity | null;
-  readonly onOutdated: (startReport: PeerStartReport) => void;
+  readonly onDirectoryOutdated: (startReport: PeerStartReport) => void;
   /** This host has learned before that its cluster was recovered without it. */
   readonly isExcluded?: boolean;
   /** A peer says so now. This host may go on running only `ownedVms`. */
   readonly onExcluded?: (ownedVms: readonly string[]) => void;
 }
 
-interface Peer {
+interface CheckedPeer {
   /** What the peer said about its cluster on connecting. Null if it runs an older release. */
   readonly introduction: IntroducedHost | null;
   readonly refusal: DwcpError | null;
@@ -67,7 +67,7 @@ interface Peer {
  * How many peers are remembered, which equals the maximum cluster size. Beyond it, the least
  * recently seen peer is forgotten.
  */
-const PEERS_MAX = 4096;
+const REMEMBERED_PEERS_MAX = 4096;
 /** Keeps the handshake small. An absent host kills any further VMs, as it was declared off. */
 const OWNED_VMS_MAX = 200;
 
@@ -79,22 +79,22 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
    * What each peer said about its cluster when it connected. Entries are kept after the peer
    * disconnects, because that information stays valid.
    */
-  readonly #peers = new Map<string, Peer>();
-  readonly #linked = new Set<string>();
+  readonly #peers = new Map<string, CheckedPeer>();
+  readonly #linkedPeers = new Set<string>();
   #log: AppliedLog | null = null;
-  #known: Introduction;
+  #knownIntroduction: Introduction;
   /**
    * The current and former voters. For each, this host tells its peers about the most recent start
    * of that voter's agent process that it knows of.
    */
-  #watched: readonly string[] = [];
+  #watchedVoters: readonly string[] = [];
   #era = 0;
   #mayVote = true;
   #isExcluded: boolean;
 
   constructor(options: GatekeeperOptions) {
     this.#options = options;
-    this.#known = options.known;
+    this.#knownIntroduction = options.storedIntroduction;
     this.#isExcluded = options.isExcluded === true;
   }
 
@@ -106,7 +106,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   }
 
   get identity(): string | null {
-    return this.#known.identity;
+    return this.#knownIntroduction.identity;
   }
 
   get mayVote(): boolean {
@@ -141,7 +141,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
       const mayBeSibling = refusal !== null && machine.eraVoting.era.engine === 'raft';
       if (mayBeSibling && areSiblingClusters(this.#ownIntroduction(), introduction))
         return siblingClusterError(host, peer);
-      if (machine.bootOf(peer) !== null || knownStartOf(this.#known, peer) !== null) continue;
+      if (machine.bootOf(peer) !== null || knownStartOf(this.#knownIntroduction, peer) !== null)
+        continue;
       const { initialVoters } = machine.hosts;
       const sharesInitialVoter = initialVoters.some(
         (each) => knownStartOf(introduction, each) !== null,
@@ -166,10 +167,14 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     const introduction = decodeIntroduction(bytes);
     this.#checkPeer(peer, introduction === null ? null : { ...introduction, host: peer });
     const [oldest] = this.#peers.keys();
-    if (this.#peers.size > PEERS_MAX && oldest !== undefined) this.#peers.delete(oldest);
+    if (this.#peers.size > REMEMBERED_PEERS_MAX && oldest !== undefined) this.#peers.delete(oldest);
     this.#checkOwnStart();
-    const isTrusting = this.#log?.machine.eraVoting.era.engine === 'raft';
-    if (!introduction?.exclusion || !isTrusting || !isSuccessorCluster(introduction, this.#known))
+    const isUnderRaft = this.#log?.machine.eraVoting.era.engine === 'raft';
+    if (
+      !introduction?.exclusion ||
+      !isUnderRaft ||
+      !isSuccessorCluster(introduction, this.#knownIntroduction)
+    )
       return;
     this.#isExcluded = true;
     this.#options.onExcluded?.(introduction.exclusion.ownedVms);
@@ -187,9 +192,9 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   tell(event: PeerEvent): TellResult {
     if (event.type === 'envelope')
       this.onIntroduction(event.peer, event.envelope.body ?? new Uint8Array());
-    else if (event.type === 'linkDown') this.#linked.delete(event.peer);
+    else if (event.type === 'linkDown') this.#linkedPeers.delete(event.peer);
     else {
-      this.#linked.add(event.peer);
+      this.#linkedPeers.add(event.peer);
       // Tell the peer again which cluster we are in: we may have learned that since the handshake.
       this.#introduce(event.peer);
     }
@@ -201,32 +206,36 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     const consensusMembers = hosts
       .list()
       .flatMap(({ host, seat }) => (seat === 'none' ? [] : host));
-    const former = this.#known.starts.map(({ host }) => host);
-    this.#watched = [...new Set([...hosts.initialVoters, ...consensusMembers, ...former])];
+    const formerVoters = this.#knownIntroduction.starts.map(({ host }) => host);
+    this.#watchedVoters = [
+      ...new Set([...hosts.initialVoters, ...consensusMembers, ...formerVoters]),
+    ];
     this.#updateFromLog(log);
   }
 
   #updateFromLog({ machine }: AppliedLog): void {
     const era = machine.eraVoting.era.number;
-    const starts = this.#watched.flatMap((host): KnownStart[] => {
+    const starts = this.#watchedVoters.flatMap((host): KnownAgentStart[] => {
       const [boot, number] = [machine.bootOf(host), machine.hosts.get(host)?.number];
       return boot === null || number === undefined ? [] : [{ host, number, era, ...boot }];
     });
-    const before = this.#known;
+    const before = this.#knownIntroduction;
     const { identity } = machine.upgrade;
     // A forced recovery begins a new era, and is the only way in which an identity changes.
-    const isRenamed = era !== this.#era && isSuccessorCluster(this.#ownIntroduction(), before);
-    this.#known = updateIntroduction(
-      isRenamed ? { ...before, identity } : before,
+    const hasNewClusterIdentity =
+      era !== this.#era && isSuccessorCluster(this.#ownIntroduction(), before);
+    this.#knownIntroduction = updateIntroduction(
+      hasNewClusterIdentity ? { ...before, identity } : before,
       identity,
       starts,
     );
-    if (this.#known !== before) this.#options.storeIntroduction(this.#known);
+    if (this.#knownIntroduction !== before)
+      this.#options.storeIntroduction(this.#knownIntroduction);
     // Recheck all peers when our knowledge changes, but only until we know the cluster's identity.
     // After that only identities are compared, and ours never changes.
-    if (this.#known !== before && before.identity === null) {
+    if (this.#knownIntroduction !== before && before.identity === null) {
       for (const [peer, { introduction }] of [...this.#peers]) this.#checkPeer(peer, introduction);
-      for (const peer of this.#linked) this.#introduce(peer);
+      for (const peer of this.#linkedPeers) this.#introduce(peer);
     }
     if (era !== this.#era) this.#checkOwnStart();
     this.#era = era;
@@ -252,18 +261,25 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     if (areSiblingClusters(own, introduction)) return siblingClusterError(own.host, peer);
     if (isSuccessorCluster(introduction, own))
       return introduction.exclusion ? hostExcludedError(own.host) : null;
-    const lastDirectory = directoryIdOf(this.#log?.machine.bootOf(peer)?.nonce ?? '');
-    const isMember = lastDirectory === introduction.directoryId;
+    const lastDirectoryId = directoryIdOf(this.#log?.machine.bootOf(peer)?.nonce ?? '');
+    const isMember = lastDirectoryId === introduction.directoryId;
     if (isMember && !this.#isSurvivingMember(peer)) return hostExcludedError(peer);
     // A survivor keeps its link, over which it fetches the recovered state.
     if (isSuccessorCluster(own, introduction)) return isMember ? null : hostExcludedError(peer);
-    return areTwoClusters(own, introduction) ? differentClustersError(own, introduction) : null;
+    return areDifferentClusters(own, introduction)
+      ? differentClustersError(own, introduction)
+      : null;
   }
 
   #ownIntroduction(): IntroducedHost {
     const formerIdentities =
-      this.#log === null ? [] : recoveryOf(this.#log.machine).formerIdentities;
-    return { ...this.#known, host: this.#options.host, formerIdentities, format: LATEST_FORMAT };
+      this.#log === null ? [] : recoveryRecordOf(this.#log.machine).formerIdentities;
+    return {
+      ...this.#knownIntroduction,
+      host: this.#options.host,
+      formerIdentities,
+      format: LATEST_FORMAT,
+    };
   }
 
   #isSurvivingMember(peer: string): boolean {
@@ -272,7 +288,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   }
 
   #checkOwnStart(): void {
-    const { host, start: own, replicaIdentity, onOutdated } = this.#options;
+    const { host, start: own, replicaIdentity, onDirectoryOutdated } = this.#options;
     const startReports = [...this.#peers].flatMap(
       ([peer, { introduction, refusal }]): PeerStartReport[] => {
         const start =
@@ -280,8 +296,8 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
         return start === null ? [] : [{ peer, start }];
       },
     );
-    const verdict = startVerdict(own, replicaIdentity(), startReports);
+    const verdict = decideStartVerdict(own, replicaIdentity(), startReports);
     this.#mayVote = verdict.type === 'vote';
-    if (verdict.type === 'halt') onOutdated(verdict.startReport);
+    if (verdict.type === 'halt') onDirectoryOutdated(verdict.startReport);
   }
 }

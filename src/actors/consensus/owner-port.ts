@@ -45,7 +45,7 @@ export class OwnerPort implements Ownership {
     // Check again when the answer arrives. Meanwhile this host may have found that its replicated
     // state differs from the majority's, or that a peer still belongs to an older cluster that may
     // run the same VMs. Reporting failure is safe, because no VM is started.
-    const answered: Completion<OwnershipAnswer> = (outcome) => {
+    const onAnswer: Completion<OwnershipAnswer> = (outcome) => {
       const lateRefusal = this.#untrustedResultError(command);
       done(lateRefusal === null ? outcome : failed(lateRefusal));
     };
@@ -53,7 +53,7 @@ export class OwnerPort implements Ownership {
       type: 'propose',
       command,
       timeoutMs,
-      done: answered,
+      done: onAnswer,
     });
     if (tellResult === 'accepted') return;
     const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
@@ -77,7 +77,7 @@ export class OwnerPort implements Ownership {
   }
 
   onChange(listener: OwnershipListener): void {
-    this.#log.listeners.push(listener);
+    this.#log.ownershipListeners.push(listener);
   }
 
   hasCaughtUp(): boolean {
@@ -88,7 +88,7 @@ export class OwnerPort implements Ownership {
     return this.#log.machine.histories.get(vm);
   }
 
-  highestEpochGone(): number {
+  highestRetiredEpoch(): number {
     return this.#log.machine.highestRetiredEpoch;
   }
 
@@ -97,14 +97,14 @@ export class OwnerPort implements Ownership {
   }
 
   #cluster(): ClusterView {
-    const { machine, disagreeing, outvotedAt } = this.#log;
+    const { machine, disagreeingHosts, outvotedAt } = this.#log;
     const identity = this.#dependencies.gate?.identity ?? machine.upgrade.identity;
     const problem = this.#divergenceError() ?? this.#dependencies.gate?.refusalToStart() ?? null;
     return {
       identity,
       upgradeWaitsFor:
         identity === null || this.#log.hasCaughtUp ? machine.upgrade.hostsBlockingUpgrade() : [],
-      disagreeing,
+      disagreeing: disagreeingHosts,
       isOutvoted: outvotedAt !== null,
       problem: problem === null ? null : `${problem.message}. ${problem.hint}`,
     };

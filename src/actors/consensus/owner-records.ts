@@ -5,10 +5,14 @@
 
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { DIRECTORY_ID_BYTES, NONCE_BYTES, nonceOf } from '../../protocols/ownership/upgrade.ts';
+import {
+  buildStartNonce,
+  DIRECTORY_ID_BYTES,
+  NONCE_BYTES,
+} from '../../protocols/ownership/upgrade.ts';
 import { FORMER_CLUSTER_KEY } from '../../storage/forget-cluster.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
 import { RejoinNeeded } from './cluster-errors.ts';
 import {
   readStoredClusterState,
@@ -17,10 +21,10 @@ import {
   withStart,
 } from './cluster-records.ts';
 import { decodeIntroduction } from './cluster-wire.ts';
-import { corruptRecordError, encode, Records } from './record-fields.ts';
+import { corruptRecordError, encodeJsonRecord, OwnerRecordReader } from './record-fields.ts';
 
 /** One start of the agent; see `begin` in `ports/ownership/types.ts`. */
-export interface OwnerBoot {
+export interface AgentBoot {
   readonly bootCount: number;
   readonly nonce: string;
 }
@@ -84,7 +88,7 @@ const BOOT_KEY = 'owner/life';
  * The markers stored in the `voters` field instead of the list of initial voters. Older releases
  * cannot parse them, so they refuse to start on this data directory.
  */
-const FORMATS: ReadonlyMap<unknown, number> = new Map([
+const FORMAT_BY_MARKER: ReadonlyMap<unknown, number> = new Map([
   ['data format 3', 3],
   ['data format 4', 4],
   ['data format 5', 5],
@@ -103,28 +107,31 @@ export interface OwnerRecordsOptions {
 /** Durably increments the boot count. Fails if this host was removed from its cluster. */
 export function beginBoot(
   options: OwnerRecordsOptions,
-  done: Completion<OwnerBoot & StoredMembership>,
+  done: Completion<AgentBoot & StoredMembership>,
 ): void {
   const { storage, random, host, voters } = options;
   storage.list('owner/', (listing) => {
     if (!listing.ok) return done(listing);
-    const remembered = read(new Records(listing.value), options);
-    if (!remembered.ok) return done(remembered);
-    const { bootCount, isDismissed, ...place } = remembered.value;
+    const storedState = parseOwnerState(new OwnerRecordReader(listing.value), options);
+    if (!storedState.ok) return done(storedState);
+    const { bootCount, isDismissed, ...membership } = storedState.value;
     if (isDismissed) return done(failed(hostRemovedError(host)));
-    if (place.initialVoters === null && voters !== null && !place.isRejoining) {
-      return storage.put(INITIAL_VOTERS_KEY, encode({ voters }), (stored) => {
+    if (membership.initialVoters === null && voters !== null && !membership.isRejoining) {
+      return storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord({ voters }), (stored) => {
         if (stored.ok) beginBoot(options, done);
         else done(stored);
       });
     }
-    const nonce = nonceOf(place.cluster.known.directoryId, hex(random.bytes(NONCE_BYTES)));
-    const next = { bootCount: bootCount + 1, nonce };
-    const cluster = withStart(place.cluster, next);
+    const nonce = buildStartNonce(
+      membership.cluster.introduction.directoryId,
+      toHex(random.bytes(NONCE_BYTES)),
+    );
+    const nextBoot = { bootCount: bootCount + 1, nonce };
+    const cluster = withStart(membership.cluster, nextBoot);
     storeDirectoryRecord(storage, cluster, (recorded) => {
       if (!recorded.ok) return done(recorded);
-      storeBoot(storage, next, (stored) => {
-        done(stored.ok ? succeeded({ ...next, ...place, cluster }) : stored);
+      storeBoot(storage, nextBoot, (stored) => {
+        done(stored.ok ? succeeded({ ...nextBoot, ...membership, cluster }) : stored);
       });
     });
   });
@@ -137,7 +144,7 @@ export function beginBoot(
  */
 export function undoBoot(
   storage: Storage,
-  { bootCount, nonce }: OwnerBoot,
+  { bootCount, nonce }: AgentBoot,
   done: Completion<void>,
 ): void {
   storeBoot(storage, { bootCount: bootCount - 1, nonce }, done);
@@ -149,7 +156,7 @@ export function storeInitialVoters(
   voters: readonly string[],
   done: Completion<void>,
 ): void {
-  storage.put(INITIAL_VOTERS_KEY, encode({ voters, isHeard: true }), done);
+  storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord({ voters, isHeard: true }), done);
 }
 
 /** Makes a record unreadable for older releases, so that they refuse to start instead of misreading the log. */
@@ -161,15 +168,16 @@ export function lockOutOlderReleases(
   storage.list(INITIAL_VOTERS_KEY, (listing) => {
     if (!listing.ok) return done(listing);
     // The record cannot be corrupt: it was parsed at startup, or we have written it since.
-    const { voters, ...rest } = new Records(listing.value).fields(INITIAL_VOTERS_KEY) ?? {};
-    if ((FORMATS.get(voters) ?? 0) >= format) return done(succeeded(undefined));
-    const marked = { founders: voters, ...rest, voters: `data format ${format}` };
-    storage.put(INITIAL_VOTERS_KEY, encode(marked), done);
+    const { voters, ...rest } =
+      new OwnerRecordReader(listing.value).fields(INITIAL_VOTERS_KEY) ?? {};
+    if ((FORMAT_BY_MARKER.get(voters) ?? 0) >= format) return done(succeeded(undefined));
+    const markedRecord = { founders: voters, ...rest, voters: `data format ${format}` };
+    storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord(markedRecord), done);
   });
 }
 
 export function storeJoined(storage: Storage, at: LogPosition, done: Completion<void>): void {
-  storage.put(JOINED_KEY, encode(at), done);
+  storage.put(JOINED_KEY, encodeJsonRecord(at), done);
 }
 
 export function saveReplicaIdentity(
@@ -177,23 +185,23 @@ export function saveReplicaIdentity(
   replicaIdentity: StoredReplicaIdentity,
   done: Completion<void>,
 ): void {
-  storage.put(REPLICA_IDENTITY_KEY, encode(replicaIdentity), done);
+  storage.put(REPLICA_IDENTITY_KEY, encodeJsonRecord(replicaIdentity), done);
 }
 
 export function storeDismissed(storage: Storage, done: Completion<void>): void {
-  storage.put(DISMISSED_KEY, encode({}), done);
+  storage.put(DISMISSED_KEY, encodeJsonRecord({}), done);
 }
 
 export function storeExcluded(storage: Storage, done: Completion<void>): void {
-  storage.put(EXCLUDED_KEY, encode({}), done);
+  storage.put(EXCLUDED_KEY, encodeJsonRecord({}), done);
 }
 
 function storeBoot(
   storage: Storage,
-  { bootCount, nonce }: OwnerBoot,
+  { bootCount, nonce }: AgentBoot,
   done: Completion<void>,
 ): void {
-  storage.put(BOOT_KEY, encode({ life: bootCount, nonce }), done);
+  storage.put(BOOT_KEY, encodeJsonRecord({ life: bootCount, nonce }), done);
 }
 
 interface StoredOwnerState extends StoredMembership {
@@ -201,10 +209,13 @@ interface StoredOwnerState extends StoredMembership {
   readonly isDismissed: boolean;
 }
 
-function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<StoredOwnerState> {
+function parseOwnerState(
+  records: OwnerRecordReader,
+  { host, random }: OwnerRecordsOptions,
+): Outcome<StoredOwnerState> {
   try {
     const { voters, founders, isHeard } = records.fields(INITIAL_VOTERS_KEY) ?? {};
-    const initialVoters = (FORMATS.has(voters) ? founders : voters) ?? null;
+    const initialVoters = (FORMAT_BY_MARKER.has(voters) ? founders : voters) ?? null;
     const bootCount = records.fields(BOOT_KEY)?.['life'] ?? 0;
     const replicaIdentity = records.fields(REPLICA_IDENTITY_KEY);
     if (initialVoters !== null && !isStringArray(initialVoters))
@@ -218,7 +229,7 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
     const { era, index } = joined ?? {};
     const isInitialVoter = initialVoters?.includes(host) === true && !hasJoined && isHeard !== true;
     const isRejoining = records.fields(REJOIN_KEY) !== null;
-    const former = isRejoining ? records.bytes(FORMER_CLUSTER_KEY) : null;
+    const formerClusterRecord = isRejoining ? records.bytes(FORMER_CLUSTER_KEY) : null;
     return succeeded({
       initialVoters,
       bootCount: Number(bootCount),
@@ -227,10 +238,12 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
       isJoined: isInitialVoter || hasJoined,
       joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
       isRejoining,
-      ...(former && { formerIdentity: decodeIntroduction(former)?.identity ?? null }),
+      ...(formerClusterRecord && {
+        formerIdentity: decodeIntroduction(formerClusterRecord)?.identity ?? null,
+      }),
       isExcluded: records.fields(EXCLUDED_KEY) !== null,
       isDismissed: records.fields(DISMISSED_KEY) !== null,
-      cluster: readStoredClusterState(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),
+      cluster: readStoredClusterState(records, () => toHex(random.bytes(DIRECTORY_ID_BYTES))),
     });
   } catch (error) {
     if (error instanceof DwcpError) return failed(error);
@@ -240,9 +253,9 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
 
 function isStoredReplicaIdentity(fields: object): fields is StoredReplicaIdentity {
   const { number, hosts } = fields as Partial<StoredReplicaIdentity>;
-  const isNumbered = (each: StoredReplicaIdentity['hosts'][number]): boolean =>
+  const isNumberedHost = (each: StoredReplicaIdentity['hosts'][number]): boolean =>
     typeof each?.host === 'string' && Number.isSafeInteger(each.number);
-  return Number.isSafeInteger(number) && Array.isArray(hosts) && hosts.every(isNumbered);
+  return Number.isSafeInteger(number) && Array.isArray(hosts) && hosts.every(isNumberedHost);
 }
 
 function isStringArray(value: unknown): value is readonly string[] {
@@ -254,11 +267,11 @@ export function hostRemovedError(host: string): DwcpError {
     'ERR_DWCP_CONFIG',
     `"${host}" was removed from its group (the cluster of dwcp hosts), so its agent can no longer take part in it`,
     {
-      hint: `To let it join again, run "dwcp host rejoin" on it, or start it with an empty data directory. ${KEEP_OLD_DIRECTORY}`,
+      hint: `To let it join again, run "dwcp host rejoin" on it, or start it with an empty data directory. ${KEEP_OLD_DIRECTORY_HINT}`,
     },
   );
 }
 
-function hex(bytes: Uint8Array): string {
+function toHex(bytes: Uint8Array): string {
   return [...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join('');
 }

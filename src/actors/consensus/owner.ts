@@ -12,15 +12,15 @@ import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts'
 import { clusterIdFromNonce } from '../../protocols/ownership/upgrade.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
-import { hostRemovedError, type OwnerBoot, undoBoot } from './owner-records.ts';
+import { type AgentBoot, hostRemovedError, undoBoot } from './owner-records.ts';
 
 export interface OwnerOptions {
   readonly host: string;
   readonly dataDir: string;
-  readonly boot: OwnerBoot;
+  readonly boot: AgentBoot;
   readonly isJoined: boolean;
   /** The host joins only after the message `mayJoin`, because its name is still taken. */
   readonly isRejoining: boolean;
@@ -31,7 +31,7 @@ export interface OwnerOptions {
   /**
    * Called once the log has recorded this start of the agent, before any other proposal is sent.
    */
-  readonly onBegun: () => void;
+  readonly onStartRecorded: () => void;
   /**
    * Whether the log entry that switches the cluster to the current data format is about to be
    * committed. Proposals then wait for it, so that even a new cluster's first VMs use that format.
@@ -87,18 +87,18 @@ interface Proposal {
 
 type Context = ActorContext<OwnerMessage>;
 
-const NEXT_ERA_US = 50_000;
-const UPGRADE_US = 500_000;
-const AWAIT_UPGRADE_US = 2_000_000;
+const ERA_OVER_RETRY_US = 50_000;
+const UPGRADE_RETRY_US = 500_000;
+const UPGRADE_WAIT_MAX_US = 2_000_000;
 const MAILBOX_LIMIT = 4096;
 /** The limit on this host's pending proposals. */
-const PROPOSALS_MAX = 1024;
+const PENDING_PROPOSALS_MAX = 1024;
 
-export function ownerActor(options: OwnerOptions): SpawnOptions<Owner, OwnerMessage> {
+export function ownerActor(options: OwnerOptions): SpawnOptions<OwnerActor, OwnerMessage> {
   return {
     name: 'owner',
     mailboxLimit: MAILBOX_LIMIT,
-    initialState: (context) => new Owner(options, context),
+    initialState: (context) => new OwnerActor(options, context),
     behavior: (owner, message, context) => {
       owner.receive(message, context);
       return owner;
@@ -106,20 +106,20 @@ export function ownerActor(options: OwnerOptions): SpawnOptions<Owner, OwnerMess
   };
 }
 
-class Owner {
+class OwnerActor {
   readonly #options: OwnerOptions;
-  readonly #begin: Proposal;
+  readonly #beginProposal: Proposal;
   /**
    * The proposal that adds this host to the cluster. If the host is not a member yet, it is sent
    * before the proposal that records the agent's start.
    */
-  readonly #join: Proposal;
+  readonly #joinProposal: Proposal;
   #phase: 'beginning' | 'awaitingUpgrade' | 'begun' | 'over' = 'beginning';
   /** The error that stopped this actor. All later proposals fail with it. */
-  #error: DwcpError | null = null;
-  readonly #waiting = new Map<number, Proposal>();
-  #sent = 0;
-  #proposals = 0;
+  #fatalError: DwcpError | null = null;
+  readonly #queuedProposals = new Map<number, Proposal>();
+  #inFlightCount = 0;
+  #lastProposalId = 0;
 
   constructor(options: OwnerOptions, context: Context) {
     this.#options = options;
@@ -127,10 +127,10 @@ class Owner {
     const { bootCount, nonce } = boot;
     const command: OwnershipCommand = { type: 'begin', host, bootCount, nonce };
     const proposal = { id: 0, deadlineUs: null, done: () => {} };
-    this.#begin = { ...proposal, command };
-    this.#join = { ...proposal, command: { type: 'join', host } };
-    if (options.isJoined) this.#send(this.#begin, context);
-    else if (!options.isRejoining) this.#send(this.#join, context);
+    this.#beginProposal = { ...proposal, command };
+    this.#joinProposal = { ...proposal, command: { type: 'join', host } };
+    if (options.isJoined) this.#send(this.#beginProposal, context);
+    else if (!options.isRejoining) this.#send(this.#joinProposal, context);
   }
 
   receive(message: OwnerMessage, context: Context): void {
@@ -140,7 +140,7 @@ class Owner {
       case 'answered':
         return this.#onProposalAnswer(message.proposal, message.outcome, context);
       case 'again':
-        this.#sent -= 1;
+        this.#inFlightCount -= 1;
         return this.#send(message.proposal, context);
       case 'expired':
         return this.#onProposalExpired(message.proposal, context);
@@ -154,9 +154,9 @@ class Owner {
       case 'upgradeOver':
         return this.#phase === 'awaitingUpgrade' ? this.#open(context) : undefined;
       case 'mayJoin':
-        return this.#send(this.#join, context);
+        return this.#send(this.#joinProposal, context);
       case 'keptJoined':
-        if (message.outcome.ok) return this.#send(this.#begin, context);
+        if (message.outcome.ok) return this.#send(this.#beginProposal, context);
         return this.#end(message.outcome.error, context);
       case 'tookBack':
         return this.#end(message.error, context);
@@ -165,22 +165,22 @@ class Owner {
 
   #propose(message: OwnerMessage & { type: 'propose' }, context: Context): void {
     const { command, timeoutMs, done } = message;
-    const error = this.#error ?? this.#queueFullError();
+    const error = this.#fatalError ?? this.#queueFullError();
     if (error !== null) return context.effect(() => done(failed(error)));
-    this.#proposals += 1;
+    this.#lastProposalId += 1;
     const deadlineUs = timeoutMs === null ? null : context.nowUs() + timeoutMs * 1000;
-    const proposal = { id: this.#proposals, command, deadlineUs, done };
+    const proposal = { id: this.#lastProposalId, command, deadlineUs, done };
     if (this.#phase === 'begun') return this.#send(proposal, context);
-    this.#waiting.set(proposal.id, proposal);
+    this.#queuedProposals.set(proposal.id, proposal);
     if (deadlineUs === null) return;
     context.setTimer(`patience-${proposal.id}`, deadlineUs, { type: 'expired', proposal });
   }
 
   #queueFullError(): DwcpError | null {
-    if (this.#waiting.size + this.#sent < PROPOSALS_MAX) return null;
+    if (this.#queuedProposals.size + this.#inFlightCount < PENDING_PROPOSALS_MAX) return null;
     return new DwcpError(
       'ERR_DWCP_LIMIT',
-      `too many requests (${PROPOSALS_MAX}) are waiting for the cluster`,
+      `too many requests (${PENDING_PROPOSALS_MAX}) are waiting for the cluster`,
       {
         hint: 'Try again when "dwcp status" shows a leader.',
       },
@@ -189,9 +189,9 @@ class Owner {
 
   #send(proposal: Proposal, context: Context): void {
     const { command, deadlineUs } = proposal;
-    const leftUs = deadlineUs === null ? null : Math.max(0, deadlineUs - context.nowUs());
-    const timeoutMs = leftUs === null ? null : Math.ceil(leftUs / 1000);
-    this.#sent += 1;
+    const remainingUs = deadlineUs === null ? null : Math.max(0, deadlineUs - context.nowUs());
+    const timeoutMs = remainingUs === null ? null : Math.ceil(remainingUs / 1000);
+    this.#inFlightCount += 1;
     const done = context.completion<Uint8Array>((outcome) => {
       return { type: 'answered', proposal, outcome };
     });
@@ -214,7 +214,7 @@ class Owner {
   }
 
   #onProposalAnswer(proposal: Proposal, outcome: Outcome<Uint8Array>, context: Context): void {
-    this.#sent -= 1;
+    this.#inFlightCount -= 1;
     // The command may or may not have run. Retrying is safe, because all commands are idempotent.
     if (!outcome.ok && outcome.error.code === 'ERR_DWCP_OUTCOME_UNKNOWN') {
       return this.#send(proposal, context);
@@ -222,33 +222,33 @@ class Owner {
     const answer = outcome.ok ? answerOf(outcome.value) : outcome;
     const refusal = answer.ok && !answer.value.ok ? answer.value.code : null;
     if (refusal === 'eraOver')
-      return this.#retry(proposal, NEXT_ERA_US, failed(betweenErasError()), context);
+      return this.#retry(proposal, ERA_OVER_RETRY_US, failed(betweenErasError()), context);
     // The log rejects `barrier` and `join` with `unknownVm` until every initial voter has recorded
     // that it runs a release that supports them. A voter may still be starting, so retry.
     if (
       refusal === 'unknownVm' &&
-      (proposal.command.type === 'barrier' || proposal === this.#join)
+      (proposal.command.type === 'barrier' || proposal === this.#joinProposal)
     ) {
-      return this.#retry(proposal, UPGRADE_US, answer, context);
+      return this.#retry(proposal, UPGRADE_RETRY_US, answer, context);
     }
-    if (proposal === this.#join) return this.#onJoinAnswer(answer, context);
-    if (proposal === this.#begin) return this.#onBeginAnswer(answer, context);
+    if (proposal === this.#joinProposal) return this.#onJoinAnswer(answer, context);
+    if (proposal === this.#beginProposal) return this.#onBeginAnswer(answer, context);
     context.effect(() => proposal.done(answer));
   }
 
-  /** Retries after `afterUs`, or completes with `last` if the deadline is too close. */
+  /** Retries after `delayUs`, or completes with `fallbackOutcome` if the deadline is too close. */
   #retry(
     proposal: Proposal,
-    afterUs: number,
-    last: Outcome<OwnershipAnswer>,
+    delayUs: number,
+    fallbackOutcome: Outcome<OwnershipAnswer>,
     context: Context,
   ): void {
-    const retryUs = context.nowUs() + afterUs;
-    if (proposal.deadlineUs !== null && retryUs + afterUs > proposal.deadlineUs) {
-      return context.effect(() => proposal.done(last));
+    const retryAtUs = context.nowUs() + delayUs;
+    if (proposal.deadlineUs !== null && retryAtUs + delayUs > proposal.deadlineUs) {
+      return context.effect(() => proposal.done(fallbackOutcome));
     }
-    this.#sent += 1;
-    context.setTimer(`again-${proposal.id}`, retryUs, { type: 'again', proposal });
+    this.#inFlightCount += 1;
+    context.setTimer(`again-${proposal.id}`, retryAtUs, { type: 'again', proposal });
   }
 
   /**
@@ -267,9 +267,9 @@ class Owner {
     if (!answer.value.ok) return this.#onRefused(answer.value.code, context);
     if (this.#phase === 'over') return;
     this.#phase = 'awaitingUpgrade';
-    this.#options.onBegun();
+    this.#options.onStartRecorded();
     if (!this.#options.expectsUpgrade()) return this.#open(context);
-    context.setTimer('upgrade', context.nowUs() + AWAIT_UPGRADE_US, { type: 'upgradeOver' });
+    context.setTimer('upgrade', context.nowUs() + UPGRADE_WAIT_MAX_US, { type: 'upgradeOver' });
   }
 
   #open(context: Context): void {
@@ -281,8 +281,8 @@ class Owner {
   #upgrade(done: () => void, context: Context): void {
     const { host, boot } = this.#options;
     const command = { type: 'upgrade', host, identity: clusterIdFromNonce(boot.nonce) } as const;
-    this.#proposals += 1;
-    this.#send({ id: this.#proposals, command, deadlineUs: null, done }, context);
+    this.#lastProposalId += 1;
+    this.#send({ id: this.#lastProposalId, command, deadlineUs: null, done }, context);
   }
 
   #onRefused(code: string, context: Context): void {
@@ -311,19 +311,19 @@ class Owner {
 
   #fail(error: DwcpError, context: Context): void {
     this.#phase = 'over';
-    this.#error = error;
+    this.#fatalError = error;
     for (const { done } of this.#takeWaiting(context)) context.effect(() => done(failed(error)));
   }
 
   #takeWaiting(context: Context): readonly Proposal[] {
-    const waiting = [...this.#waiting.values()];
+    const waiting = [...this.#queuedProposals.values()];
     for (const { id } of waiting) context.cancelTimer(`patience-${id}`);
-    this.#waiting.clear();
+    this.#queuedProposals.clear();
     return waiting;
   }
 
   #onProposalExpired({ id, done }: Proposal, context: Context): void {
-    if (!this.#waiting.delete(id)) return;
+    if (!this.#queuedProposals.delete(id)) return;
     const error = new DwcpError(
       'ERR_DWCP_NO_QUORUM',
       'this host cannot start or migrate VMs yet: its agent has started, but is still waiting to register with the cluster',
@@ -366,7 +366,7 @@ function hostLimitError({ host }: OwnerOptions): DwcpError {
     'ERR_DWCP_LIMIT',
     `"${host}" cannot join: the cluster has reached its limit of known hosts`,
     {
-      hint: `Bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY}`,
+      hint: `Bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY_HINT}`,
       isRetryable: false,
     },
   );

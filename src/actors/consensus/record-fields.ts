@@ -5,7 +5,7 @@
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-export class Records {
+export class OwnerRecordReader {
   readonly #records: readonly StoredRecord[];
 
   constructor(records: readonly StoredRecord[]) {
@@ -34,7 +34,7 @@ export class Records {
   }
 }
 
-export function encode(fields: object): Uint8Array {
+export function encodeJsonRecord(fields: object): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(fields));
 }
 

@@ -7,14 +7,14 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { DocumentCommand, OwnershipRefusal } from '../../ports/ownership/types.ts';
 import { LoggedDocument } from '../../protocols/ownership/logged-document.ts';
 import {
-  DOCUMENT_BYTES_MAX,
-  FORMAT_3_CHARS_MAX,
-  type Purpose,
+  FORMAT_3_QUOTA_CHARS,
+  type QuotaPurpose,
   quotaBytes,
+  TOTAL_DOCUMENT_BYTES_MAX,
 } from '../../protocols/ownership/quota.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import type { Work } from '../../util/slices.ts';
+import type { InterruptibleWork } from '../../util/slices.ts';
 import type { AppliedLog } from './applied-log.ts';
 import { changeRejectedError } from './change-errors.ts';
 
@@ -30,40 +30,43 @@ export interface DocumentKind<T> {
   /** A document that fails validation is treated as absent. */
   readonly schema: z.ZodType<T>;
   /** Which share of the quota a change may use, unless `put` names another. Default `operator`. */
-  readonly purpose?: Purpose;
+  readonly purpose?: QuotaPurpose;
   /**
    * Whether a pending `draft` of a document, proposed by `voter`, means the same as this host's
    * `ownDocument` value. If so, this host proposes that draft instead, because under PBFT a document
    * changes only when enough voters submit identical text.
    */
-  readonly seconds?: (ownDocument: T, draft: T, voter: string) => boolean;
+  readonly isEquivalentDraft?: (ownDocument: T, draft: T, voter: string) => boolean;
 }
 
-const TIMEOUT_MS = 10_000;
+const PROPOSAL_TIMEOUT_MS = 10_000;
 
-type Documents = ReadonlyMap<string, LoggedDocument>;
+type DocumentsByName = ReadonlyMap<string, LoggedDocument>;
 
 /** What was parsed of one kind. All its shelves share it, so each revision is parsed once. */
-interface Parsed<T> {
+interface ParseCache<T> {
   readonly values: WeakMap<LoggedDocument, T | null>;
-  readonly lists: WeakMap<Documents, ReadonlyMap<string, T>>;
+  readonly lists: WeakMap<DocumentsByName, ReadonlyMap<string, T>>;
 }
 
-const parsedByKind = new WeakMap<object, Parsed<unknown>>();
+const parseCacheByKind = new WeakMap<object, ParseCache<unknown>>();
 
 export class Shelf<T> {
   readonly #dependencies: ShelfDependencies;
   readonly #kind: DocumentKind<T>;
-  readonly #parsed: Parsed<T>;
+  readonly #parseCache: ParseCache<T>;
   /** What the changes that are under way will add to the documents. */
   #pendingBytes = 0;
 
   constructor(dependencies: ShelfDependencies, kind: DocumentKind<T>) {
     this.#dependencies = dependencies;
     this.#kind = kind;
-    const parsed = parsedByKind.get(kind) ?? { values: new WeakMap(), lists: new WeakMap() };
-    parsedByKind.set(kind, parsed);
-    this.#parsed = parsed as Parsed<T>;
+    const parseCache = parseCacheByKind.get(kind) ?? {
+      values: new WeakMap(),
+      lists: new WeakMap(),
+    };
+    parseCacheByKind.set(kind, parseCache);
+    this.#parseCache = parseCache as ParseCache<T>;
   }
 
   document(name: string): LoggedDocument | undefined {
@@ -85,14 +88,14 @@ export class Shelf<T> {
    */
   all(): ReadonlyMap<string, T> {
     const documents = this.#documents();
-    const cachedList = this.#parsed.lists.get(documents);
+    const cachedList = this.#parseCache.lists.get(documents);
     if (cachedList !== undefined) return cachedList;
     const all = new Map<string, T>();
     for (const [name, document] of documents) {
       const value = this.#valueOf(document);
       if (value !== null) all.set(name, value);
     }
-    this.#parsed.lists.set(documents, all);
+    this.#parseCache.lists.set(documents, all);
     return all;
   }
 
@@ -102,24 +105,24 @@ export class Shelf<T> {
   }
 
   /** Parses the documents that are new. It ends in a turn in which none is left. */
-  *parseAll(): Work<void> {
-    const { values, lists } = this.#parsed;
+  *parseAll(): InterruptibleWork<void> {
+    const { values, lists } = this.#parseCache;
     while (!lists.has(this.#documents())) {
-      const fresh = [...this.#documents().values()].filter((each) => !values.has(each));
-      if (fresh.length === 0) return;
-      for (const document of fresh) {
+      const unparsedDocuments = [...this.#documents().values()].filter((each) => !values.has(each));
+      if (unparsedDocuments.length === 0) return;
+      for (const document of unparsedDocuments) {
         this.#valueOf(document);
         yield;
       }
     }
   }
 
-  #documents(): Documents {
+  #documents(): DocumentsByName {
     return this.#dependencies.applied.machine.documents.withPrefix(this.#kind.prefix);
   }
 
   #valueOf(document: LoggedDocument): T | null {
-    const { values } = this.#parsed;
+    const { values } = this.#parseCache;
     if (!values.has(document)) values.set(document, this.#parse(document.text));
     return values.get(document) ?? null;
   }
@@ -130,12 +133,12 @@ export class Shelf<T> {
   }
 
   /**
-   * Waits until this host has applied all committed log entries, then stores the value that `next`
+   * Waits until this host has applied all committed log entries, then stores the value that `computeValue`
    * returns as the document `name`.
    */
-  change(name: string, next: () => Outcome<T | null>, done: Completion<void>): void {
+  change(name: string, computeValue: () => Outcome<T | null>, done: Completion<void>): void {
     this.catchUp((caughtUp) => {
-      const value = caughtUp.ok ? next() : caughtUp;
+      const value = caughtUp.ok ? computeValue() : caughtUp;
       if (value.ok) this.put(name, value.value, done);
       else done(value);
     });
@@ -145,12 +148,13 @@ export class Shelf<T> {
    * Writes a document, or removes it if `value` is null. This is a compare-and-swap: it fails if
    * the log has a later revision than the one this host sees now.
    */
-  put(name: string, value: T | null, done: Completion<void>, purpose?: Purpose): void {
-    const about = this.#commandFieldsFor(name);
-    const text = value === null ? null : this.#textOf(about.key, value);
-    const sizeBytes = text === null ? 0 : LoggedDocument.of(about.key, 0, text, []).sizeBytes;
+  put(name: string, value: T | null, done: Completion<void>, purpose?: QuotaPurpose): void {
+    const commandFields = this.#commandFieldsFor(name);
+    const text = value === null ? null : this.#textOf(commandFields.key, value);
+    const sizeBytes =
+      text === null ? 0 : LoggedDocument.of(commandFields.key, 0, text, []).sizeBytes;
     const addedBytes = sizeBytes - (this.document(name)?.sizeBytes ?? 0);
-    this.#proposeWithinQuota({ type: 'put', ...about, text }, addedBytes, purpose, done);
+    this.#proposeWithinQuota({ type: 'put', ...commandFields, text }, addedBytes, purpose, done);
   }
 
   annotate(name: string, note: string, done: Completion<void>): void {
@@ -161,7 +165,7 @@ export class Shelf<T> {
   #proposeWithinQuota(
     command: DocumentCommand,
     addedBytes: number,
-    purpose: Purpose | undefined,
+    purpose: QuotaPurpose | undefined,
     done: Completion<void>,
   ): void {
     const { documents, upgrade, eraVoting } = this.#dependencies.applied.machine;
@@ -171,7 +175,7 @@ export class Shelf<T> {
       eraVoting.era.engine,
     );
     const totalBytes = documents.sizeBytes + this.#pendingBytes + addedBytes;
-    if (totalBytes > limitBytes) return done(failed(quotaFull(limitBytes, [])));
+    if (totalBytes > limitBytes) return done(failed(quotaExceededError(limitBytes, [])));
     this.#pendingBytes += addedBytes;
     this.#propose(command, (outcome) => {
       this.#pendingBytes -= addedBytes;
@@ -188,7 +192,7 @@ export class Shelf<T> {
     const { self, applied } = this.#dependencies;
     const matchingDraft = applied.machine.documents.draftsOf(key).find(({ host, text }) => {
       const draft = host === self ? null : this.#parse(text ?? '');
-      return draft !== null && this.#kind.seconds?.(value, draft, host);
+      return draft !== null && this.#kind.isEquivalentDraft?.(value, draft, host);
     });
     return JSON.stringify(
       matchingDraft ? this.#parse(matchingDraft.text ?? '') : this.#kind.schema.parse(value),
@@ -200,7 +204,7 @@ export class Shelf<T> {
   }
 
   #propose(command: DocumentCommand, done: Completion<void>): void {
-    this.#dependencies.ownership.propose(command, TIMEOUT_MS, (outcome) => {
+    this.#dependencies.ownership.propose(command, PROPOSAL_TIMEOUT_MS, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const answer = outcome.value;
       done(answer.ok ? succeeded(undefined) : failed(this.#explain(answer.code, command)));
@@ -217,9 +221,9 @@ export class Shelf<T> {
       return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
     }
     if (code === 'notVouched' && command.type === 'put') {
-      const missing = Math.max(1, applied.machine.documents.votersMissing(command));
+      const missingVoterCount = Math.max(1, applied.machine.documents.votersMissing(command));
       const what = `the change requested on ${self} is recorded, but not in effect yet: under consensus "pbft" (Byzantine fault tolerance), other voters must confirm it`;
-      const hint = `Run the same command on ${missing} more of the voters (the hosts that vote on cluster changes).`;
+      const hint = `Run the same command on ${missingVoterCount} more of the voters (the hosts that vote on cluster changes).`;
       return new DwcpError('ERR_DWCP_CONSENT', what, { hint });
     }
     if (code === 'otherRevision') {
@@ -234,18 +238,18 @@ export class Shelf<T> {
     }
     if (code !== 'full') return changeRejectedError(code);
     const { upgrade } = applied.machine;
-    return quotaFull(
-      upgrade.isLatest ? DOCUMENT_BYTES_MAX : FORMAT_3_CHARS_MAX,
+    return quotaExceededError(
+      upgrade.isLatest ? TOTAL_DOCUMENT_BYTES_MAX : FORMAT_3_QUOTA_CHARS,
       upgrade.hostsBlockingUpgrade(),
     );
   }
 }
 
-function quotaFull(limitBytes: number, olderHosts: readonly string[]): DwcpError {
+function quotaExceededError(limitBytes: number, olderHosts: readonly string[]): DwcpError {
   const what = `the cluster has reached its limit of VM definitions and rules, ${limitBytes / 2 ** 20} MiB`;
-  const removal =
+  const removalHint =
     'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".';
   const upgrade = `Or upgrade dwcp on ${olderHosts.join(', ')}: the limit rises once every host has this release.`;
-  const hint = olderHosts.length === 0 ? removal : `${removal} ${upgrade}`;
+  const hint = olderHosts.length === 0 ? removalHint : `${removalHint} ${upgrade}`;
   return new DwcpError('ERR_DWCP_LIMIT', what, { hint, isRetryable: false });
 }

@@ -14,9 +14,9 @@ import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
 import { type ClusterGate, OwnerPort } from './owner-port.ts';
 import {
+  type AgentBoot,
   hostRemovedError,
   type LogPosition,
-  type OwnerBoot,
   storeJoined,
 } from './owner-records.ts';
 import { UpgradeWatch } from './upgrade-watch.ts';
@@ -26,7 +26,7 @@ export interface SpawnOwnerOptions extends Pick<EngineDependencies, 'flags'> {
   /** The initial voters. Empty until this host has learned about its cluster. */
   readonly voters: readonly string[];
   readonly dataDir: string;
-  readonly boot: OwnerBoot;
+  readonly boot: AgentBoot;
   /**
    * False if this host is not yet a member according to the replicated log. It then proposes a
    * `join` command before the `begin` command that records its agent's start.
@@ -37,12 +37,12 @@ export interface SpawnOwnerOptions extends Pick<EngineDependencies, 'flags'> {
   /**
    * The initial state of the replicated log. The default is that of a new cluster that uses Raft.
    */
-  readonly beginning?: EraStart;
+  readonly eraStart?: EraStart;
   /**
    * Whether this host's name in `machine` refers to the host as it was before it left and rejoined
    * with an empty data directory.
    */
-  readonly isOfNamesake?: (machine: OwnershipMachine) => boolean;
+  readonly listsNamesakeHost?: (machine: OwnershipMachine) => boolean;
   readonly storage: Storage;
   /**
    * Supplies the cluster's id, and may refuse a VM's start. Absent in setups without links between
@@ -65,7 +65,7 @@ export interface SpawnedOwner {
 }
 
 export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): SpawnedOwner {
-  const { host, voters, dataDir, boot, storage, beginning = { initialVoters: voters } } = options;
+  const { host, voters, dataDir, boot, storage, eraStart = { initialVoters: voters } } = options;
   let { isJoined = true, joinedAt = null } = options;
   let owner: ActorRef<OwnerMessage> | null = null;
   let isHalted = false;
@@ -73,28 +73,28 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     if (!isHalted) options.onHalt(error);
     isHalted = true;
   };
-  let departing: ActorRef<DepartureMessage> | null = null;
-  const position = (): LogPosition => {
+  let departureRef: ActorRef<DepartureMessage> | null = null;
+  const appliedPosition = (): LogPosition => {
     return { era: log.machine.eraVoting.era.number, index: log.group().appliedIndex };
   };
   // Whether the applied state describes this host rather than an earlier one of the same name. A
   // host that was removed and rejoined replays its own earlier removal, and must ignore it.
   const isAboutThisHost = (): boolean =>
     isJoined &&
-    (joinedAt === null || !isBefore(position(), joinedAt)) &&
-    options.isOfNamesake?.(log.machine) !== true;
-  const facts: DepartureOptions['facts'] = () => {
+    (joinedAt === null || !isBefore(appliedPosition(), joinedAt)) &&
+    options.listsNamesakeHost?.(log.machine) !== true;
+  const departureFacts: DepartureOptions['facts'] = () => {
     const { machine, status } = log;
     const isDismissed =
       machine.hosts.wasDismissed(host) && log.outvotedAt === null && isAboutThisHost();
     return { isDismissed, vote: status === null ? 'needed' : (status.vote ?? 'none') };
   };
   const checkForDeparture = (): void => {
-    const { isDismissed, vote } = facts();
-    if (isDismissed || vote === 'released') departing?.tell({ type: 'look' });
+    const { isDismissed, vote } = departureFacts();
+    if (isDismissed || vote === 'released') departureRef?.tell({ type: 'look' });
   };
-  const log: AppliedLog = new AppliedLog(beginning, (status) => {
-    if (status?.phase === 'halted') return onHalt(diskFailed(dataDir, status.problem));
+  const log: AppliedLog = new AppliedLog(eraStart, (status) => {
+    if (status?.phase === 'halted') return onHalt(logWriteError(dataDir, status.problem));
     const { machine } = log;
     if (isHalted || !isAboutThisHost()) return;
     const recordedBoot = machine.bootOf(host);
@@ -104,22 +104,28 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     if (recordedBoot !== null && recordedBoot.bootCount > boot.bootCount)
       owner?.tell({ type: 'superseded' });
     checkForDeparture();
-    upgrade.check();
+    upgradeWatch.check();
   });
-  const upgrade = new UpgradeWatch({ ...options, log, tell: (message) => owner?.tell(message) });
-  departing = spawner.spawn(departureActor({ host, log, storage, facts, onHalt }));
+  const upgradeWatch = new UpgradeWatch({
+    ...options,
+    log,
+    tellOwner: (message) => owner?.tell(message),
+  });
+  departureRef = spawner.spawn(
+    departureActor({ host, log, storage, facts: departureFacts, onHalt }),
+  );
   const replica = options.spawnReplica(log.hooks(), log);
-  const onBegun = (): void => {
+  const onStartRecorded = (): void => {
     log.hasCaughtUp = true;
-    upgrade.check();
+    upgradeWatch.check();
   };
   // Runs when the log rejects this host as unknown. If the log records its removal, shut down as a
   // removed host. Otherwise the log may be another cluster's, so halt without killing any VM.
   const onDismissed = (): void =>
-    facts().isDismissed ? checkForDeparture() : onHalt(hostRemovedError(host));
-  const joined = (done: Completion<void>): void => {
+    departureFacts().isDismissed ? checkForDeparture() : onHalt(hostRemovedError(host));
+  const recordJoin = (done: Completion<void>): void => {
     isJoined = true;
-    joinedAt = position();
+    joinedAt = appliedPosition();
     storeJoined(storage, joinedAt, done);
   };
   const dependencies = {
@@ -129,7 +135,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     isJoined,
     storage,
     replica,
-    onBegun,
+    onStartRecorded,
     onDismissed,
     onHalt,
   };
@@ -137,8 +143,8 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     ownerActor({
       ...dependencies,
       isRejoining: options.isRejoining === true,
-      storeJoined: joined,
-      expectsUpgrade: () => upgrade.isExpected,
+      storeJoined: recordJoin,
+      expectsUpgrade: () => upgradeWatch.isExpected,
     }),
   );
   owner = actor;
@@ -153,7 +159,7 @@ function isBefore(one: LogPosition, other: LogPosition): boolean {
  * The error for a failed write to the replicated log. The agent stops, because without the log it
  * cannot finish migrations, and a VM frozen for switchover would stay frozen.
  */
-function diskFailed(dataDir: string, problem: string | null): DwcpError {
+function logWriteError(dataDir: string, problem: string | null): DwcpError {
   const what = `cannot write the cluster's log in ${dataDir}: ${problem ?? 'its disk failed'}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: 'Fix the disk and restart the agent. Its VMs keep running, and the other hosts continue as long as they have a quorum.',

@@ -16,12 +16,12 @@ export interface UpgradeWatchDependencies {
   readonly log: AppliedLog;
   readonly storage: Storage;
   readonly gate?: ClusterGate;
-  readonly tell: (message: OwnerMessage) => TellResult | undefined;
+  readonly tellOwner: (message: OwnerMessage) => TellResult | undefined;
 }
 
 export class UpgradeWatch {
   readonly #dependencies: UpgradeWatchDependencies;
-  #isProposed = false;
+  #isUpgradeProposed = false;
   /** The format with which the data directory is marked. */
   #markedFormat = 0;
 
@@ -41,23 +41,23 @@ export class UpgradeWatch {
 
   /** Call after every entry, and after every change of the replica's status. */
   check(): void {
-    const { log, storage, tell } = this.#dependencies;
+    const { log, storage, tellOwner } = this.#dependencies;
     const { isUpgraded, upgrade } = log.machine;
     const { format } = upgrade;
     if (isUpgraded && this.#markedFormat < format) {
       this.#markedFormat = format;
-      tell({ type: 'upgradeOver' });
+      tellOwner({ type: 'upgradeOver' });
       lockOutOlderReleases(storage, format, (outcome) => {
         // If marking the data directory against older releases failed, retry after the next entry.
         if (!outcome.ok) this.#markedFormat = 0;
       });
     }
-    if (upgrade.isLatest || this.#isProposed || !this.#isDue()) return;
+    if (upgrade.isLatest || this.#isUpgradeProposed || !this.#isDue()) return;
     // If the log rejects the entry as premature, a later entry triggers another proposal.
     const done = (): void => {
-      this.#isProposed = false;
+      this.#isUpgradeProposed = false;
     };
-    this.#isProposed = tell({ type: 'upgradeDue', done }) === 'accepted';
+    this.#isUpgradeProposed = tellOwner({ type: 'upgradeDue', done }) === 'accepted';
   }
 
   #isDue(): boolean {

@@ -6,18 +6,18 @@ import { TEMPLATES_MAX } from '../../hypervisors/qemu/disks/templates.ts';
 import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
 import { findBackingFiles } from '../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../hypervisors/qemu/launch-arguments.ts';
-import { definedTaps } from '../../hypervisors/qemu/network/defined-taps.ts';
+import { parseDefinedTaps } from '../../hypervisors/qemu/network/defined-taps.ts';
 import {
   type CommandOption,
   readCommandLine,
   Settings,
 } from '../../hypervisors/vmm/command-line.ts';
-import { contentSchema } from '../../hypervisors/vmm/disks/contents/content.ts';
+import { fileFingerprintSchema } from '../../hypervisors/vmm/disks/contents/content.ts';
 import { ramParts } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
-import { DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
-import type { StoredSpec, Template, VmSpec } from '../../ports/vms.ts';
-import { domainFacts } from '../../protocols/libvirt/definition.ts';
+import { VM_DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
+import type { BackingFileFingerprint, StoredSpec, VmSpec } from '../../ports/vms.ts';
+import { vmFactsFromXml } from '../../protocols/libvirt/definition.ts';
 import { EMPTY_VM, type VmFacts } from '../../protocols/placement/cluster.ts';
 import type { UnconfirmedReason } from '../../protocols/recovery/unconfirmed.ts';
 import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
@@ -42,12 +42,12 @@ export interface Definition {
   /** Why the VM starts only after `dwcp vm confirm`. */
   readonly unconfirmed?: UnconfirmedReason | undefined;
   /** The backing files that the disks had. Absent if there were none, or an older release defined the VM. */
-  readonly templates?: readonly Template[] | undefined;
+  readonly templates?: readonly BackingFileFingerprint[] | undefined;
 }
 
-const JSON_MAX = 16_000;
-const ARGUMENTS_MAX = 500;
-const HINT = 'See the options of a definition with: dwcp vm define --help';
+const SPEC_JSON_CHARS_MAX = 16_000;
+const QEMU_ARGUMENTS_MAX = 500;
+const DEFINE_HELP_HINT = 'See the options of a definition with: dwcp vm define --help';
 
 const specSchema: z.ZodType<VmSpec> = z
   .discriminatedUnion('kind', [
@@ -58,20 +58,23 @@ const specSchema: z.ZodType<VmSpec> = z
     }),
     z.strictObject({
       kind: z.literal('qemu'),
-      args: z.array(text).min(1).max(ARGUMENTS_MAX, `at most ${ARGUMENTS_MAX} arguments`),
+      args: z.array(text).min(1).max(QEMU_ARGUMENTS_MAX, `at most ${QEMU_ARGUMENTS_MAX} arguments`),
       sharedDisks: z.array(name),
       localDisks: z.array(name),
       disksAreCurrent: z.boolean().optional(),
     }),
   ])
-  .refine((spec) => JSON.stringify(spec).length <= JSON_MAX, `at most ${JSON_MAX} characters`);
+  .refine(
+    (spec) => JSON.stringify(spec).length <= SPEC_JSON_CHARS_MAX,
+    `at most ${SPEC_JSON_CHARS_MAX} characters`,
+  );
 
-const XML_MAX = 128 << 10;
+const DOMAIN_XML_CHARS_MAX = 128 << 10;
 
 const domainSchema: z.ZodType<DomainSpec> = z.object({
   kind: z.literal('libvirt'),
   uuid: z.guid(),
-  xml: z.string().max(XML_MAX),
+  xml: z.string().max(DOMAIN_XML_CHARS_MAX),
   sharedDisks: z.array(name).max(256),
   host: name,
   epoch: amount,
@@ -86,8 +89,8 @@ export function acceptDomainSpec(vm: string, spec: DomainSpec): DomainSpec {
   return validate(domainSchema, spec, `the definition of "${vm}"`, hint);
 }
 
-export const DEFINITIONS: DocumentKind<Definition> = {
-  prefix: DEFINITION_PREFIX,
+export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
+  prefix: VM_DEFINITION_PREFIX,
   schema: z.object({
     spec: z.union([specSchema, domainSchema]),
     images: z.object({ host: name, epoch: amount }).nullable(),
@@ -95,14 +98,14 @@ export const DEFINITIONS: DocumentKind<Definition> = {
     autostart: z.boolean().optional(),
     unconfirmed: z.enum(['restored', 'recovered']).optional(),
     templates: z
-      .array(z.object({ file: name, content: contentSchema }))
+      .array(z.object({ file: name, content: fileFingerprintSchema }))
       .max(TEMPLATES_MAX)
       .optional(),
   }),
   // Under PBFT several voters must submit the same VM definition. This function decides whether
   // another voter's definition matches ours. It may differ in two ways: its local disks are on that
   // voter's host, and it may be based on an older revision of the VM's disk history.
-  seconds: (ownDefinition, { spec, images, disks, autostart, unconfirmed }, voter) =>
+  isEquivalentDraft: (ownDefinition, { spec, images, disks, autostart, unconfirmed }, voter) =>
     unconfirmed === ownDefinition.unconfirmed &&
     (autostart ?? false) === (ownDefinition.autostart ?? false) &&
     JSON.stringify(spec) === JSON.stringify(ownDefinition.spec) &&
@@ -116,10 +119,10 @@ export const DEFINITIONS: DocumentKind<Definition> = {
  * and again by the host that starts it.
  */
 export function acceptSpec(submittedSpec: unknown): VmSpec {
-  const spec = validate(specSchema, submittedSpec, 'the definition', HINT);
+  const spec = validate(specSchema, submittedSpec, 'the definition', DEFINE_HELP_HINT);
   if (spec.kind === 'memory') return spec;
   for (const arg of withoutConfinement(spec.args)) checkArgumentPortable(arg);
-  definedTaps(spec.args);
+  parseDefinedTaps(spec.args);
   for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {
       const hint = 'Name every disk by its full path.';
@@ -129,8 +132,8 @@ export function acceptSpec(submittedSpec: unknown): VmSpec {
         { hint },
       );
     }
-    const declared = [...spec.sharedDisks, ...spec.localDisks];
-    if (declared.includes(file) || declared.includes(imageFile(file))) continue;
+    const declaredDisks = [...spec.sharedDisks, ...spec.localDisks];
+    if (declaredDisks.includes(file) || declaredDisks.includes(imageFile(file))) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
       `cannot tell whether a disk is shared or local: the VM writes to ${file}, which is not declared`,
@@ -143,7 +146,7 @@ export function acceptSpec(submittedSpec: unknown): VmSpec {
 }
 
 /** The images that a VM with these arguments writes to. */
-export function topFilesOf(args: readonly string[]): readonly string[] {
+export function writableImagesOf(args: readonly string[]): readonly string[] {
   const options = readCommandLine(args);
   const backingFiles = findBackingFiles(options);
   return options.flatMap(writtenFiles).filter((file) => !backingFiles.includes(file));
@@ -160,20 +163,20 @@ export function factsOf(vm: string, spec: StoredSpec): VmFacts {
 }
 
 function readFacts(vm: string, spec: StoredSpec): VmFacts {
-  if (spec.kind === 'libvirt') return domainFacts(vm, spec.xml);
+  if (spec.kind === 'libvirt') return vmFactsFromXml(vm, spec.xml);
   if (spec.kind === 'memory') return { ...EMPTY_VM, name: vm, memoryBytes: spec.memoryBytes };
   const options = readCommandLine(spec.args);
-  const setting = (names: readonly string[], key: string): string | undefined =>
+  const lastSettingOf = (names: readonly string[], key: string): string | undefined =>
     options
       .filter((option) => names.includes(option.name))
       .flatMap(({ value }) => Settings.read(value ?? '', key).get(key) ?? [])
       .at(-1);
-  const machine = setting(['machine', 'M'], 'type');
+  const machine = lastSettingOf(['machine', 'M'], 'type');
   return {
     ...EMPTY_VM,
     name: vm,
     memoryBytes: ramParts(spec.args, null).reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
-    cpus: Number(setting(['smp'], 'cpus')) || 1,
+    cpus: Number(lastSettingOf(['smp'], 'cpus')) || 1,
     machine: machine === undefined ? {} : { machine },
   };
 }
@@ -182,7 +185,12 @@ function readFacts(vm: string, spec: StoredSpec): VmFacts {
  * Throws `ERR_DWCP_LOCAL_DISK` unless the local disks are on `host` and the VM has not changed
  * hosts since it was defined.
  */
-export function checkImages(vm: string, { images }: Definition, host: string, epoch: number): void {
+export function checkLocalDisksCurrent(
+  vm: string,
+  { images }: Definition,
+  host: string,
+  epoch: number,
+): void {
   if (images === null || (images.host === host && epoch <= images.epoch)) return;
   const what =
     images.host === host
@@ -208,7 +216,7 @@ function checkArgumentPortable(arg: string): void {
 }
 
 /** Matches a `filename` key at any depth, both in JSON and in QEMU's key=value notation. */
-const FILENAME = /"filename"\s*:\s*"([^"]+)"|(?:^|[,.])filename=((?:[^,]|,,)+)/g;
+const FILENAME_PATTERN = /"filename"\s*:\s*"([^"]+)"|(?:^|[,.])filename=((?:[^,]|,,)+)/g;
 
 function writtenFiles(option: CommandOption): readonly string[] {
   const value = option.value ?? '';
@@ -219,8 +227,8 @@ function writtenFiles(option: CommandOption): readonly string[] {
     settings.get('media') === 'cdrom' ||
     ['readonly', 'read-only'].some((key) => settings.isOn(key));
   if (isReadOnly) return [];
-  const nested = [...value.matchAll(FILENAME)].map(
+  const nestedFilenames = [...value.matchAll(FILENAME_PATTERN)].map(
     ([, json, plain]) => json ?? plain?.replaceAll(',,', ','),
   );
-  return [drive?.get('file'), ...nested].flatMap((file) => file || []);
+  return [drive?.get('file'), ...nestedFilenames].flatMap((file) => file || []);
 }

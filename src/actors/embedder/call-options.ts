@@ -2,12 +2,12 @@
 import { record, type Validator, validateInput } from '../../util/input/validator.ts';
 import type { CallOptions } from '../../util/open-calls.ts';
 
-const timeout: Validator<number> = {
+const timeoutValidator: Validator<number> = {
   allowed: 'a number of milliseconds, 0 or more',
   read: (value) => (typeof value === 'number' && value >= 0 ? value : null),
 };
 
-const abortSignal: Validator<AbortSignal> = {
+const abortSignalValidator: Validator<AbortSignal> = {
   allowed: 'an AbortSignal',
   read: (value) => (value instanceof AbortSignal ? value : null),
 };
@@ -19,7 +19,9 @@ export function acceptCallOptions(options: unknown = {}, defaultTimeoutMs?: numb
     options,
   );
   return {
-    signal: signal === undefined ? undefined : validateInput(abortSignal, 'signal', signal),
-    timeoutMs: timeoutMs === undefined ? undefined : validateInput(timeout, 'timeoutMs', timeoutMs),
+    signal:
+      signal === undefined ? undefined : validateInput(abortSignalValidator, 'signal', signal),
+    timeoutMs:
+      timeoutMs === undefined ? undefined : validateInput(timeoutValidator, 'timeoutMs', timeoutMs),
   };
 }

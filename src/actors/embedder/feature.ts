@@ -4,10 +4,10 @@ import { DwcpError } from '../../util/errors.ts';
 export const EMBEDDER_FEATURE = 'embedder';
 
 /** The error for a peer whose link lacks `EMBEDDER_FEATURE`. */
-export function olderReleaseError(peer: string, lacks: 'actors' | 'streams'): DwcpError {
+export function olderReleaseError(peer: string, missingFeature: 'actors' | 'streams'): DwcpError {
   return new DwcpError(
     'ERR_DWCP_FEATURE',
-    `${peer} runs an older release of dwcp, which does not support ${lacks}`,
+    `${peer} runs an older release of dwcp, which does not support ${missingFeature}`,
     { hint: `Upgrade dwcp on ${peer}.` },
   );
 }

@@ -8,18 +8,18 @@ type Listener = Parameters<AbortSignal['addEventListener']>[1];
  * A controller whose signal reports the exceptions and rejections of its listeners instead. A signal
  * that `AbortSignal.any` derives from it is not guarded.
  */
-export function guardedController(report: (thrown: unknown) => void): AbortController {
+export function guardedAbortController(report: (thrown: unknown) => void): AbortController {
   const controller = new AbortController();
   const { signal } = controller;
   // Any number of calls may wait on it at once.
   setMaxListeners(0, signal);
-  const guards = new WeakMap<Listener, Listener>();
+  const guardedListeners = new WeakMap<Listener, Listener>();
   const guardOf = (listener: Listener): Listener => {
     if (Object(listener) !== listener) return listener;
     const guard =
-      guards.get(listener) ??
-      ((event: Event) => runGuarded(() => dispatch(signal, listener, event), report));
-    guards.set(listener, guard);
+      guardedListeners.get(listener) ??
+      ((event: Event) => runGuarded(() => invokeListener(signal, listener, event), report));
+    guardedListeners.set(listener, guard);
     return guard;
   };
   for (const method of ['addEventListener', 'removeEventListener'] as const) {
@@ -31,7 +31,7 @@ export function guardedController(report: (thrown: unknown) => void): AbortContr
   return controller;
 }
 
-function dispatch(signal: AbortSignal, listener: Listener, event: Event): unknown {
+function invokeListener(signal: AbortSignal, listener: Listener, event: Event): unknown {
   return typeof listener === 'function'
     ? listener.call(signal, event)
     : listener.handleEvent(event);

@@ -4,9 +4,9 @@
  */
 import { isObservable, Observable, type Observer, type Subscription } from 'rxjs';
 import { DwcpError } from '../../util/errors.ts';
-import { textOf } from './actors/codec.ts';
+import { describeThrown } from './actors/codec.ts';
 
-type Report = (thrown: unknown) => void;
+type ExceptionReporter = (thrown: unknown) => void;
 type Listener<T> = Partial<Observer<T>> | ((value: T) => void) | null;
 
 /** `name` says which observable this is, such as "events$". */
@@ -15,13 +15,13 @@ export function guardObservable<T>(
   name: string,
   onException: (error: DwcpError) => void,
 ): Observable<T> {
-  return new Guarded(source, (cause) =>
-    onException(handlerFailed(`a subscriber of ${name}`, cause)),
+  return new GuardedObservable(source, (cause) =>
+    onException(handlerFailedError(`a subscriber of ${name}`, cause)),
   );
 }
 
 /** Runs the embedder's code, and reports its exception or the rejection of its promise. */
-export function runGuarded(code: () => unknown, report: Report): void {
+export function runGuarded(code: () => unknown, report: ExceptionReporter): void {
   try {
     const result = code();
     if (result instanceof Promise) result.catch(report);
@@ -31,20 +31,20 @@ export function runGuarded(code: () => unknown, report: Report): void {
 }
 
 /** The error for an exception in one of the embedder's callbacks. */
-export function handlerFailed(callback: string, cause: unknown): DwcpError {
+export function handlerFailedError(callback: string, cause: unknown): DwcpError {
   const hint = 'Fix the calling program: catch the exception in the callback.';
-  return new DwcpError('ERR_DWCP_HANDLER_FAILED', `${callback} threw: ${textOf(cause)}`, {
+  return new DwcpError('ERR_DWCP_HANDLER_FAILED', `${callback} threw: ${describeThrown(cause)}`, {
     cause,
     hint,
   });
 }
 
-class Guarded<T> extends Observable<T> {
-  readonly #report: Report;
+class GuardedObservable<T> extends Observable<T> {
+  readonly #report: ExceptionReporter;
 
-  constructor(source: Observable<T>, report: Report) {
+  constructor(source: Observable<T>, report: ExceptionReporter) {
     // This guards the operators' teardown, such as the callback of `finalize`.
-    super((subscriber) => source.subscribe(guard(subscriber, report)));
+    super((subscriber) => source.subscribe(guardObserver(subscriber, report)));
     this.#report = report;
   }
 
@@ -52,7 +52,7 @@ class Guarded<T> extends Observable<T> {
     const piped: unknown = super.pipe(...(operators as []));
     // A wrapper would hide the `connect` method of a connectable observable.
     const isPlain = isObservable(piped) && !('connect' in piped);
-    return (isPlain ? new Guarded(piped, this.#report) : piped) as Observable<never>;
+    return (isPlain ? new GuardedObservable(piped, this.#report) : piped) as Observable<never>;
   }
 
   override subscribe(
@@ -64,11 +64,11 @@ class Guarded<T> extends Observable<T> {
     // An operator subscribes with a subscription, which rxjs needs in order to unsubscribe it.
     if (isObserver && 'add' in next && 'unsubscribe' in next) return super.subscribe(next);
     const observer = isObserver ? next : ({ next, error, complete } as Partial<Observer<T>>);
-    return super.subscribe(guard(observer, this.#report));
+    return super.subscribe(guardObserver(observer, this.#report));
   }
 }
 
-function guard<T>(observer: Partial<Observer<T>>, report: Report): Observer<T> {
+function guardObserver<T>(observer: Partial<Observer<T>>, report: ExceptionReporter): Observer<T> {
   const run = (handler: () => unknown): void => runGuarded(handler, report);
   return {
     next: (value) => run(() => observer.next?.(value)),

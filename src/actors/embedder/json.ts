@@ -1,11 +1,11 @@
 /** Turns the embedder's values into bounded JSON text, and refuses those that JSON would change. */
 import { utf8Length } from '../../protocols/ownership/bytes.ts';
 
-const DEPTH_MAX = 100;
+const NESTING_DEPTH_MAX = 100;
 const TOO_LARGE = Symbol('too large');
 
 /** Null if the text exceeds `bytesMax`. Throws a `TypeError` that calls the value `name`. */
-export function jsonOf(value: unknown, name: string, bytesMax: number): string | null {
+export function toBoundedJson(value: unknown, name: string, bytesMax: number): string | null {
   try {
     checkJson(value, name, [], { valuesLeft: bytesMax });
   } catch (thrown) {
@@ -25,19 +25,25 @@ function checkJson(
 ): void {
   budget.valuesLeft -= 1;
   if (budget.valuesLeft < 0) throw TOO_LARGE;
-  const kind = foreignKindOf(value);
+  const kind = describeNonJsonValue(value);
   if (kind !== null) throw new TypeError(`${path} is ${kind}, which JSON cannot hold`);
   if (typeof value !== 'object' || value === null) return;
   if (parents.includes(value)) throw new TypeError(`${path} is a circular reference`);
-  if (parents.length === DEPTH_MAX) throw new TypeError(`it has more than ${DEPTH_MAX} levels`);
-  const inner = [...parents, value];
+  if (parents.length === NESTING_DEPTH_MAX)
+    throw new TypeError(`it has more than ${NESTING_DEPTH_MAX} levels`);
+  const ancestors = [...parents, value];
   for (const [key, item] of Array.isArray(value) ? value.entries() : Object.entries(value)) {
-    checkJson(item, typeof key === 'number' ? `${path}[${key}]` : `${path}.${key}`, inner, budget);
+    checkJson(
+      item,
+      typeof key === 'number' ? `${path}[${key}]` : `${path}.${key}`,
+      ancestors,
+      budget,
+    );
   }
 }
 
 /** Names a value that JSON would drop or change. Null for any other. */
-function foreignKindOf(value: unknown): string | null {
+function describeNonJsonValue(value: unknown): string | null {
   if (typeof value === 'string' || typeof value === 'boolean' || value === null) return null;
   if (typeof value === 'number') return Number.isFinite(value) ? null : String(value);
   if (typeof value !== 'object') return value === undefined ? 'undefined' : `a ${typeof value}`;

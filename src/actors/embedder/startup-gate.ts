@@ -6,28 +6,28 @@
 import type { DwcpNode } from '../../api.ts';
 
 export class StartupGate {
-  #holds = 0;
-  #waiting: (() => void)[] = [];
+  #holdCount = 0;
+  #openCallbacks: (() => void)[] = [];
 
   get isOpen(): boolean {
-    return this.#holds === 0;
+    return this.#holdCount === 0;
   }
 
   /** Returns the function that ends the hold. Only its first call counts. */
   hold(): () => void {
     let isHeld = true;
-    this.#holds += 1;
+    this.#holdCount += 1;
     return () => {
       if (!isHeld) return;
       isHeld = false;
-      this.#holds -= 1;
-      if (this.isOpen) for (const next of this.#waiting.splice(0)) next();
+      this.#holdCount -= 1;
+      if (this.isOpen) for (const next of this.#openCallbacks.splice(0)) next();
     };
   }
 
   whenOpen(next: () => void): void {
     if (this.isOpen) next();
-    else this.#waiting.push(next);
+    else this.#openCallbacks.push(next);
   }
 }
 

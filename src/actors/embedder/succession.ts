@@ -18,18 +18,18 @@ export interface Caller {
 export type IsSuperseded = () => boolean;
 
 /** The time from an actor's crash until one of its instances has completed `initialState`. */
-export interface Outage {
+export interface ActorOutage {
   readonly actor: string;
   /** The text of the latest exception. */
   cause: string;
   isOver: boolean;
 }
 
-export class Succession {
-  readonly #outages = new Map<string, Outage>();
-  #running: Caller | null = null;
+export class ActorRestartTracker {
+  readonly #outages = new Map<string, ActorOutage>();
+  #runningCaller: Caller | null = null;
   /** By actor: its instance, if that awaits, or has crashed and has no successor yet. */
-  readonly #inBackground = new Map<string, Caller>();
+  readonly #backgroundCallers = new Map<string, Caller>();
 
   /**
    * Call it when the embedder registers something under a name. Ask the result when that name is
@@ -37,19 +37,19 @@ export class Succession {
    */
   markNamed(): IsSuperseded {
     return createSupersededCheck(() =>
-      this.#running ? [this.#running] : [...this.#inBackground.values()],
+      this.#runningCaller ? [this.#runningCaller] : [...this.#backgroundCallers.values()],
     );
   }
 
   /** The same for something of which there may be many. A wrong guess would end another's work. */
   markUnnamed(): IsSuperseded {
-    return createSupersededCheck(() => (this.#running ? [this.#running] : []));
+    return createSupersededCheck(() => (this.#runningCaller ? [this.#runningCaller] : []));
   }
 
   /** The result gives the actor's latest outage, once the instance on the stack has crashed. */
-  markCrash(): () => Readonly<Outage> | undefined {
-    const maker = this.#running;
-    return () => (maker?.hasEnded ? this.#outages.get(maker.actor) : undefined);
+  markCrash(): () => Readonly<ActorOutage> | undefined {
+    const registrant = this.#runningCaller;
+    return () => (registrant?.hasEnded ? this.#outages.get(registrant.actor) : undefined);
   }
 
   crashed({ actor }: Caller, cause: string): void {
@@ -64,33 +64,33 @@ export class Succession {
   }
 
   run<T>(caller: Caller, code: () => T): T {
-    this.#running = caller;
+    this.#runningCaller = caller;
     try {
       return code();
     } finally {
-      this.#running = null;
+      this.#runningCaller = null;
     }
   }
 
   isRunning(caller: Caller): boolean {
-    return this.#running === caller;
+    return this.#runningCaller === caller;
   }
 
   enterBackground(caller: Caller): void {
-    this.#inBackground.set(caller.actor, caller);
+    this.#backgroundCallers.set(caller.actor, caller);
   }
 
   leaveBackground({ actor }: Caller): void {
-    this.#inBackground.delete(actor);
+    this.#backgroundCallers.delete(actor);
   }
 }
 
 function createSupersededCheck(possibleCallers: () => readonly Caller[]): IsSuperseded {
-  const makers = possibleCallers();
+  const registrants = possibleCallers();
   return () =>
     possibleCallers().some(
       (caller) =>
         !caller.hasEnded &&
-        makers.some(({ actor, hasEnded }) => hasEnded && actor === caller.actor),
+        registrants.some(({ actor, hasEnded }) => hasEnded && actor === caller.actor),
     );
 }

@@ -7,7 +7,7 @@ import { dwcp } from '#wire';
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { type EngineWiring, groupOf } from '../consensus/engine.ts';
+import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
 import type { PeerEvent } from '../router.ts';
@@ -23,7 +23,7 @@ type KeyExchangeOptions = Pick<EraDependencies, 'pbft' | 'digest'> &
  * already runs PBFT, only `newcomer` is asked, because the replicated log has the other hosts'
  * keys, even those of dead hosts.
  */
-interface CollectRequest {
+interface CollectKeysRequest {
   readonly type: 'collect';
   readonly hosts: readonly string[];
   readonly newcomer: string | null;
@@ -32,14 +32,14 @@ interface CollectRequest {
 
 export type KeyExchangeMessage =
   | PeerEvent
-  | CollectRequest
+  | CollectKeysRequest
   | { readonly type: 'timer' }
   | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> };
 
 type Context = ActorContext<KeyExchangeMessage>;
 
-const RETRY_INTERVAL_US = 500_000;
-const TIMEOUT_US = 5_000_000;
+const KEY_REQUEST_RETRY_US = 500_000;
+const KEY_COLLECTION_TIMEOUT_US = 5_000_000;
 /** An empty body requests the peer's key. Any other body carries a key. */
 const KEY_REQUEST = new Uint8Array();
 
@@ -62,9 +62,9 @@ class KeyExchange {
   #keyring: Keyring | 'closed' | 'opening' = 'closed';
   readonly #requestingPeers = new Set<string>();
   #activeRequest:
-    | (CollectRequest & {
+    | (CollectKeysRequest & {
         readonly receivedKeys: Map<string, VoterKey>;
-        readonly untilUs: number;
+        readonly deadlineUs: number;
         retryAtUs: number;
       })
     | null = null;
@@ -82,7 +82,7 @@ class KeyExchange {
       this.#activeRequest = {
         ...message,
         receivedKeys: new Map(),
-        untilUs: nowUs + TIMEOUT_US,
+        deadlineUs: nowUs + KEY_COLLECTION_TIMEOUT_US,
         retryAtUs: nowUs,
       };
     }
@@ -93,7 +93,7 @@ class KeyExchange {
     if (this.#keyring === 'closed') return this.#open(context);
     if (this.#keyring === 'opening') return;
     for (const peer of this.#requestingPeers)
-      this.#send(peer, dwcp.PbftCard.encode(this.#keyring.own).finish());
+      this.#send(peer, dwcp.PbftCard.encode(this.#keyring.ownVoterKey).finish());
     this.#requestingPeers.clear();
     this.#collect(this.#keyring, context);
   }
@@ -102,7 +102,7 @@ class KeyExchange {
     const { pbft, log, digest } = this.#options;
     this.#keyring = 'opening';
     const done = context.completion<OpenedKeys>((outcome) => ({ type: 'keys', outcome }));
-    pbft.openKeys(groupOf(log.machine.hosts.initialVoters, digest), done);
+    pbft.openKeys(consensusGroupNameOf(log.machine.hosts.initialVoters, digest), done);
   }
 
   #onMessage(peer: string, body: Uint8Array): void {
@@ -113,30 +113,30 @@ class KeyExchange {
       this.#activeRequest.receivedKeys.set(peer, voterKey);
   }
 
-  #collect({ own, initialVoters }: Keyring, context: Context): void {
+  #collect({ ownVoterKey, initialVoters }: Keyring, context: Context): void {
     const request = this.#activeRequest;
     if (request === null) return;
     const { era } = this.#options.log.machine.eraVoting;
     const eraVoterKeys = era.number === 1 ? (initialVoters ?? []) : era.voterKeys;
-    const known = [
+    const knownKeys = [
       ...eraVoterKeys.filter(({ nodeId }) => nodeId !== request.newcomer),
-      own,
+      ownVoterKey,
       ...request.receivedKeys.values(),
     ];
-    const voterKeys = request.hosts.map((host) => known.find(({ nodeId }) => nodeId === host));
-    const missing = request.hosts.filter((_, at) => voterKeys[at] === undefined);
+    const voterKeys = request.hosts.map((host) => knownKeys.find(({ nodeId }) => nodeId === host));
+    const hostsWithoutKeys = request.hosts.filter((_, at) => voterKeys[at] === undefined);
     const nowUs = context.nowUs();
-    if (missing.length === 0 || nowUs >= request.untilUs) {
+    if (hostsWithoutKeys.length === 0 || nowUs >= request.deadlineUs) {
       this.#activeRequest = null;
       return request.done(
-        missing.length === 0
+        hostsWithoutKeys.length === 0
           ? succeeded(voterKeys.filter((voterKey) => voterKey !== undefined))
-          : failed(missingKeysError(missing)),
+          : failed(missingKeysError(hostsWithoutKeys)),
       );
     }
     if (nowUs >= request.retryAtUs) {
-      for (const host of missing) this.#send(host, KEY_REQUEST);
-      request.retryAtUs = nowUs + RETRY_INTERVAL_US;
+      for (const host of hostsWithoutKeys) this.#send(host, KEY_REQUEST);
+      request.retryAtUs = nowUs + KEY_REQUEST_RETRY_US;
     }
     context.setTimer('again', request.retryAtUs, { type: 'timer' });
   }

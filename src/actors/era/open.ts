@@ -10,14 +10,14 @@ import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { createInitialMachine, type EraStart } from '../consensus/applied-log.ts';
 import type { Engine, OpenedEngine } from '../consensus/engine.ts';
 import {
+  type AgentBoot,
   beginBoot,
-  type OwnerBoot,
   type StoredMembership,
   type StoredReplicaIdentity,
 } from '../consensus/owner-records.ts';
 import { pbftEngine } from '../pbft/engine.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
-import { tooFewVoters } from '../pbft/status.ts';
+import { tooFewVotersError } from '../pbft/status.ts';
 import { type RaftDependencies, raftEngine } from '../raft/engine.ts';
 import { type EraRecord, readEra } from './record.ts';
 
@@ -34,12 +34,12 @@ const ENGINES: Readonly<Record<EngineName, Engine<EraDependencies>>> = {
 export interface OpenedEra {
   readonly record: EraRecord;
   readonly eraConfiguration: EraConfiguration;
-  readonly beginning: EraStart;
+  readonly eraStart: EraStart;
   readonly engine: OpenedEngine;
 }
 
 export interface OpenedGroup {
-  readonly boot: OwnerBoot & StoredMembership;
+  readonly boot: AgentBoot & StoredMembership;
   readonly era: OpenedEra;
 }
 
@@ -57,7 +57,7 @@ export function openGroup(
   readEra(dependencies.storage, (record) => {
     if (!record.ok) return done(record);
     const handOver = record.value.chain.at(-1)?.handOver;
-    const refusal = handOver === undefined && engine === 'pbft' ? tooFewVoters(voters) : null;
+    const refusal = handOver === undefined && engine === 'pbft' ? tooFewVotersError(voters) : null;
     if (refusal !== null) return done(failed(refusal));
     const isInitialVoter = handOver === undefined && voters.includes(dependencies.host);
     beginBoot({ ...dependencies, voters: isInitialVoter ? voters : null }, (boot) => {
@@ -75,10 +75,10 @@ export function openGroup(
       const namesake = isNamesake
         ? initialVoterNumbers(eraConfiguration.initialVoters).get(dependencies.host)
         : undefined;
-      const own = { ...record.value, namesake: namesake ?? record.value.namesake };
+      const eraRecord = { ...record.value, namesake: namesake ?? record.value.namesake };
       openEra(
         dependencies,
-        own,
+        eraRecord,
         eraConfiguration,
         (replicaIdentity?.era ?? 1) === eraConfiguration.era ? replicaIdentity : null,
         (era) => {
@@ -97,19 +97,19 @@ export function openEra(
   done: Completion<OpenedEra>,
 ): void {
   const { initialVoters, engine } = eraConfiguration;
-  const beginning =
+  const eraStart =
     eraConfiguration.era === 1
       ? { initialVoters, engine }
-      : { initialVoters, lastState: record.state };
-  const place = {
+      : { initialVoters, stateAfterLastEntry: record.state };
+  const membership = {
     initialVoters,
-    first: createInitialMachine(beginning),
-    namesake: record.namesake,
+    initialState: createInitialMachine(eraStart),
+    namesakeReplicaNumber: record.namesake,
     replicaIdentity,
   };
-  ENGINES[engine](dependencies, place, (opened) => {
+  ENGINES[engine](dependencies, membership, (opened) => {
     done(
-      opened.ok ? succeeded({ record, eraConfiguration, beginning, engine: opened.value }) : opened,
+      opened.ok ? succeeded({ record, eraConfiguration, eraStart, engine: opened.value }) : opened,
     );
   });
 }

@@ -5,7 +5,7 @@
 import type { GroupChange } from '../../ports/group/group.ts';
 import type { EraProposal } from '../../ports/ownership/types.ts';
 import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
-import { quorumOf } from '../../protocols/consensus/quorum.ts';
+import { pbftQuorumOf } from '../../protocols/consensus/quorum.ts';
 import { applyMembershipChange } from '../../protocols/ownership/era-voting.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { PBFT_SWITCH_BYTES_MAX } from '../../protocols/ownership/quota.ts';
@@ -20,7 +20,7 @@ import {
   lastCopiesError,
   unknownHostError,
 } from '../consensus/change-errors.ts';
-import { tooFewVoters } from '../pbft/status.ts';
+import { tooFewVotersError } from '../pbft/status.ts';
 
 /** A proposed change of consensus engine or voters (a `EraProposal`), still without the voting keys. */
 export type ProposalDraft = Omit<EraProposal, 'voterKeys'>;
@@ -39,7 +39,7 @@ export function acceptChange(change: GroupChange): GroupChange {
   };
 }
 
-export function draftOf(change: EraChange): ProposalDraft {
+export function proposalDraftOf(change: EraChange): ProposalDraft {
   if (change.type === 'consensus') return { engine: change.engine, adds: null, removes: null };
   if (change.type === 'add') return { engine: 'pbft', adds: change.host, removes: null };
   const removes = { host: change.host, isFenced: change.hostIsFenced === true };
@@ -84,10 +84,10 @@ export function isInForce(
  * view, and the log checks again. The checks are strict because the change ends the current log for
  * good, so the cluster is stuck if the new voters cannot form a quorum.
  */
-export function refusalOf(
+export function refusalOfProposal(
   draft: ProposalDraft,
   machine: OwnershipMachine,
-  isReached: (host: string) => boolean,
+  isReachable: (host: string) => boolean,
 ): DwcpError | null {
   const { hosts } = machine;
   const { removes } = draft;
@@ -95,10 +95,10 @@ export function refusalOf(
     if (!hosts.has(removes.host)) return unknownHostError(removes.host, 'is not in the cluster');
     const vms = machine.vmsOnHost(removes.host).map(({ vm }) => vm);
     if (vms.length > 0 && !removes.isFenced) return hostOwnsVmsError({ host: removes.host, vms });
-    if (vms.length > 0 && isReached(removes.host))
+    if (vms.length > 0 && isReachable(removes.host))
       return hostStillAliveError({ host: removes.host, vms });
-    const lastCopies = removes.isFenced ? [] : machine.vmsWithLastCopyOn(removes.host);
-    if (lastCopies.length > 0) return lastCopiesError(removes.host, lastCopies);
+    const vmsWithLastCopy = removes.isFenced ? [] : machine.vmsWithLastCopyOn(removes.host);
+    if (vmsWithLastCopy.length > 0) return lastCopiesError(removes.host, vmsWithLastCopy);
   }
   const learner = hosts.list().find(({ seat }) => seat === 'learner');
   if (learner !== undefined) {
@@ -118,8 +118,8 @@ export function refusalOf(
     );
   }
   const { sizeBytes } = machine.documents;
-  const isToPbft = draft.engine === 'pbft' && machine.eraVoting.era.engine === 'raft';
-  if (isToPbft && sizeBytes > PBFT_SWITCH_BYTES_MAX) {
+  const isSwitchToPbft = draft.engine === 'pbft' && machine.eraVoting.era.engine === 'raft';
+  if (isSwitchToPbft && sizeBytes > PBFT_SWITCH_BYTES_MAX) {
     return new DwcpError(
       'ERR_DWCP_LIMIT',
       `this cluster's definitions and rules take ${formatBytes(sizeBytes)}, and a switch to consensus "pbft" allows at most ${formatBytes(PBFT_SWITCH_BYTES_MAX)}`,
@@ -130,12 +130,13 @@ export function refusalOf(
     );
   }
   const voters = applyMembershipChange(hosts.voters(), draft);
-  const unreachableVoters = voters.filter((host) => !isReached(host));
-  if (voters.length - unreachableVoters.length >= quorumOf(voters.length))
-    return tooFewVoters(voters);
+  const unreachableVoters = voters.filter((host) => !isReachable(host));
+  if (voters.length - unreachableVoters.length >= pbftQuorumOf(voters.length))
+    return tooFewVotersError(voters);
   const what = `the change is refused because the cluster would have no quorum: it would have ${voters.length} voters, and ${unreachableVoters.join(', ')} cannot be reached`;
-  const needed = quorumOf(voters.length) - (voters.length - unreachableVoters.length);
-  const hint = `Bring back at least ${needed} of these hosts, then try again: ${unreachableVoters.join(', ')}.`;
+  const missingVoterCount =
+    pbftQuorumOf(voters.length) - (voters.length - unreachableVoters.length);
+  const hint = `Bring back at least ${missingVoterCount} of these hosts, then try again: ${unreachableVoters.join(', ')}.`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint });
 }
 
@@ -147,13 +148,15 @@ export function consentMissingError(
   self: string,
   { eraVoting, hosts }: OwnershipMachine,
 ): DwcpError | null {
-  const backing = eraVoting.votesByProposal.find((consents) =>
+  const supportingVotes = eraVoting.votesByProposal.find((consents) =>
     consents.some(({ host }) => host === self),
   );
-  if (backing === undefined || eraVoting.passedProposal !== null) return null;
-  const others = hosts.voters().filter((voter) => !backing.some(({ host }) => host === voter));
-  const what = `more voters must approve this cluster change: the consent of ${self} is recorded, but the change has only ${backing.length} of the ${eraVoting.votesNeeded} that it needs`;
+  if (supportingVotes === undefined || eraVoting.passedProposal !== null) return null;
+  const undecidedVoters = hosts
+    .voters()
+    .filter((voter) => !supportingVotes.some(({ host }) => host === voter));
+  const what = `more voters must approve this cluster change: the consent of ${self} is recorded, but the change has only ${supportingVotes.length} of the ${eraVoting.votesNeeded} that it needs`;
   return new DwcpError('ERR_DWCP_CONSENT', what, {
-    hint: `On ${eraVoting.votesNeeded - backing.length} of ${others.join(', ')} run: dwcp group ${describeProposal(backing[0].motion)}`,
+    hint: `On ${eraVoting.votesNeeded - supportingVotes.length} of ${undecidedVoters.join(', ')} run: dwcp group ${describeProposal(supportingVotes[0].motion)}`,
   });
 }

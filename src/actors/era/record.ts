@@ -17,7 +17,7 @@ export interface EraRecord extends InheritedState {
   readonly namesake: number | null;
 }
 
-const KEY = 'era/present';
+const CURRENT_ERA_KEY = 'era/present';
 
 export function storeEra(
   storage: Storage,
@@ -25,7 +25,7 @@ export function storeEra(
   done: Completion<void>,
 ): void {
   storage.put(
-    KEY,
+    CURRENT_ERA_KEY,
     dwcp.EraRecord.encode({ chain: chainToWire(chain), state, namesake }).finish(),
     done,
   );
@@ -36,7 +36,7 @@ export function storeEra(
  * certificate chain is empty.
  */
 export function readEra(storage: Storage, done: Completion<EraRecord>): void {
-  storage.list(KEY, (listing) => {
+  storage.list(CURRENT_ERA_KEY, (listing) => {
     if (!listing.ok) return done(listing);
     const { chain, state, namesake } = dwcp.EraRecord.decode(
       listing.value[0]?.value ?? new Uint8Array(),

@@ -11,7 +11,11 @@ import {
   signatureToWire,
   voterKeyFromWire,
 } from '../../protocols/consensus/hand-over.ts';
-import { type EngineDependencies, type EngineWiring, groupOf } from '../consensus/engine.ts';
+import {
+  consensusGroupNameOf,
+  type EngineDependencies,
+  type EngineWiring,
+} from '../consensus/engine.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 
 interface RunAttestationsOptions
@@ -48,9 +52,9 @@ export class SignedRunAttestations implements RunAttestations {
   accept(migrationId: string, attestation: Uint8Array | null): boolean {
     if (!this.#isVerifying) return true;
     const claim = this.#claimOf(migrationId);
-    const signed = attestation && decode(attestation);
+    const signed = attestation && decodeAttestation(attestation);
     if (claim === null || signed?.voterKey.nodeId !== claim.host) return false;
-    if (!this.#signer?.isSigned(new TextEncoder().encode(claim.text), signed)) return false;
+    if (!this.#signer?.isValidSignature(new TextEncoder().encode(claim.text), signed)) return false;
     const signature = Buffer.from(signed.signature).toString('base64');
     this.#options.report(
       { statement: claim.text, voterKey: signed.voterKey, signature },
@@ -64,7 +68,10 @@ export class SignedRunAttestations implements RunAttestations {
   }
 
   get #group(): string {
-    return groupOf(this.#options.log.machine.hosts.initialVoters, this.#options.digest);
+    return consensusGroupNameOf(
+      this.#options.log.machine.hosts.initialVoters,
+      this.#options.digest,
+    );
   }
 
   /**
@@ -74,16 +81,17 @@ export class SignedRunAttestations implements RunAttestations {
    */
   #claimOf(migrationId: string): { readonly host: string; readonly text: string } | null {
     for (const { vm, owner, epoch, by, migration } of this.#options.log.machine.list()) {
-      const isOpen = migration?.migrationId === migrationId;
-      if (!isOpen && (by.type !== 'migrated' || by.migrationId !== migrationId)) continue;
-      const host = isOpen ? migration.to : owner;
+      const isMigrationPending = migration?.migrationId === migrationId;
+      if (!isMigrationPending && (by.type !== 'migrated' || by.migrationId !== migrationId))
+        continue;
+      const host = isMigrationPending ? migration.to : owner;
       return {
         host,
         text: JSON.stringify([
           SIGNATURE_DOMAIN,
           this.#group,
           vm,
-          isOpen ? epoch + 1 : epoch,
+          isMigrationPending ? epoch + 1 : epoch,
           migrationId,
           host,
         ]),
@@ -93,7 +101,7 @@ export class SignedRunAttestations implements RunAttestations {
   }
 }
 
-function decode(attestation: Uint8Array): HostSignature | null {
+function decodeAttestation(attestation: Uint8Array): HostSignature | null {
   try {
     const { card, signature } = dwcp.EraSignature.decode(attestation);
     return { voterKey: voterKeyFromWire(card ?? {}), signature: Uint8Array.from(signature) };

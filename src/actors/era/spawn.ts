@@ -51,18 +51,18 @@ export interface SpawnedGroup {
 
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
   const { host, boot, era, electionMs, send, report, onHalt } = options;
-  const { known, history, outvotedAt } = boot.cluster;
-  const keeper = new IntroductionStore(options.storage, ({ code, message }) =>
+  const { introduction, history, outvotedAt } = boot.cluster;
+  const introductionStore = new IntroductionStore(options.storage, ({ code, message }) =>
     report({ code }, message),
   );
   let { isExcluded } = boot;
-  const gate: Gatekeeper = new Gatekeeper({
+  const gatekeeper: Gatekeeper = new Gatekeeper({
     host,
     send,
-    known,
-    start: { directoryId: known.directoryId, bootCount: boot.bootCount, history },
-    storeIntroduction: (message) => keeper.store(message),
-    replicaIdentity: () => engines.replicaIdentity,
+    storedIntroduction: introduction,
+    start: { directoryId: introduction.directoryId, bootCount: boot.bootCount, history },
+    storeIntroduction: (message) => introductionStore.store(message),
+    replicaIdentity: () => engineSwitch.replicaIdentity,
     isExcluded,
     onExcluded: (ownedVms) => {
       log.killVmsExcept(ownedVms);
@@ -71,15 +71,15 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
         isExcluded = ok;
       });
     },
-    onOutdated: (startReport) => {
+    onDirectoryOutdated: (startReport) => {
       const error = outdatedDirectoryError(host, options.dataDir, startReport);
       owner.actor.tell({ type: 'outdated', error });
     },
   });
-  const engines: EngineSwitch = new EngineSwitch(era, {
+  const engineSwitch: EngineSwitch = new EngineSwitch(era, {
     actors,
     nonce: boot.nonce,
-    mayVote: () => gate.mayVote,
+    mayVote: () => gatekeeper.mayVote,
     electionMs,
     send,
     report,
@@ -89,18 +89,18 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   });
   const owner = spawnOwner(actors, {
     ...options,
-    gate,
+    gate: gatekeeper,
     voters: era.eraConfiguration.initialVoters,
-    beginning: era.beginning,
+    eraStart: era.eraStart,
     isJoined: boot.isJoined,
     isRejoining: boot.isRejoining,
     joinedAt: boot.joinedAt,
-    isOfNamesake: (machine) => engines.isOfNamesake(machine),
-    spawnReplica: (_, log) => engines.start(log),
+    listsNamesakeHost: (machine) => engineSwitch.isOfNamesake(machine),
+    spawnReplica: (_, log) => engineSwitch.start(log),
   });
   const { log } = owner;
   log.setOutvoted(outvotedAt);
-  gate.watch(log);
+  gatekeeper.watch(log);
   const auditor = actors.spawn(auditorActor({ ...options, log }));
   const ownership = new VerifyingOwnership(
     host,
@@ -108,27 +108,33 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     log,
     new SignedRunAttestations({ ...options, log }),
   );
-  const successor = actors.spawn(successorActor({ ...options, log, engines }));
-  const keys = actors.spawn(keyExchangeActor({ ...options, log }));
+  const successor = actors.spawn(successorActor({ ...options, log, engines: engineSwitch }));
+  const keyExchange = actors.spawn(keyExchangeActor({ ...options, log }));
   const steward = actors.spawn(
-    stewardActor({ ...options, log, ownership, keys, links: engines.links }),
+    stewardActor({
+      ...options,
+      log,
+      ownership,
+      keyExchange,
+      linkedPeers: engineSwitch.linkedPeers,
+    }),
   );
   return {
     ownership,
     log,
     steward,
-    guard: gate,
-    replica: engines,
+    guard: gatekeeper,
+    replica: engineSwitch,
     owner: owner.actor,
     forceEra: (machine, done) => {
       const tellResult = successor.tell({ type: 'force', machine, done });
       if (tellResult !== 'accepted') done(failed(changeInProgressError('a change of era')));
     },
     routes: {
-      replica: engines,
+      replica: engineSwitch,
       [ERA_PATH]: successor,
-      [KEYS_PATH]: keys,
-      [INTRODUCTION_PATH]: gate,
+      [KEYS_PATH]: keyExchange,
+      [INTRODUCTION_PATH]: gatekeeper,
       [DIGEST_PATH]: auditor,
     },
   };

@@ -7,7 +7,7 @@
 import type { GroupChange } from '../../ports/group/group.ts';
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../ports/ownership/types.ts';
-import { Reputation, reasonToDistrust } from '../../protocols/consensus/reputation.ts';
+import { Reputation, reasonToPreferPbft } from '../../protocols/consensus/reputation.ts';
 import {
   type Completion,
   type DwcpError,
@@ -31,12 +31,12 @@ import type { EraDependencies } from './open.ts';
 import {
   consentMissingError,
   describeProposal,
-  draftOf,
   type EraChange,
   hostsNeedingKeys,
   isInForce,
   type ProposalDraft,
-  refusalOf,
+  proposalDraftOf,
+  refusalOfProposal,
 } from './proposals.ts';
 import type { VerifyingOwnership } from './verifying-ownership.ts';
 
@@ -46,8 +46,8 @@ export interface StewardOptions
   readonly trust: 'all' | 'none';
   readonly quarantineAt: number;
   readonly ownership: VerifyingOwnership;
-  readonly keys: ActorRef<KeyExchangeMessage>;
-  readonly links: ReadonlySet<string>;
+  readonly keyExchange: ActorRef<KeyExchangeMessage>;
+  readonly linkedPeers: ReadonlySet<string>;
 }
 
 type Convictions = readonly Conviction[];
@@ -72,17 +72,17 @@ interface ActiveChange {
    * The number of the current replicated log (era), which this change will replace with a new log.
    */
   readonly era: number;
-  readonly untilUs: number;
+  readonly deadlineUs: number;
   readonly done: Completion<void>;
 }
 
 type Context = ActorContext<StewardMessage>;
 
 /** The timeout for a proposal. It leaves PBFT enough time to replace an unresponsive primary. */
-const TIMEOUT_MS = 15_000;
-const WATCH_US = 25_000_000;
+const PROPOSAL_TIMEOUT_MS = 15_000;
+const CHANGE_TIMEOUT_US = 25_000_000;
 const POLL_INTERVAL_US = 20_000;
-const REVIEW_EVERY_US = 2_000_000;
+const TRUST_REVIEW_INTERVAL_US = 2_000_000;
 
 export function stewardActor(options: StewardOptions): SpawnOptions<Steward, StewardMessage> {
   return {
@@ -101,16 +101,16 @@ class Steward {
   readonly #reputation: Reputation;
   #activeChange: ActiveChange | null = null;
   /** Why the last automatic switch to PBFT failed, kept so that each reason is logged only once. */
-  #obstacle = '';
+  #lastPbftSwitchFailure = '';
 
   constructor(options: StewardOptions, context: Context) {
     this.#options = options;
     this.#reputation = new Reputation(options.quarantineAt);
-    const read = context.completion<Convictions>((outcome) => ({
+    const onConvictionsRead = context.completion<Convictions>((outcome) => ({
       type: 'convicted',
       convictions: outcome.ok ? outcome.value : [],
     }));
-    readConvictions(options.storage, read);
+    readConvictions(options.storage, onConvictionsRead);
   }
 
   receive(message: StewardMessage, context: Context): void {
@@ -155,9 +155,9 @@ class Steward {
   }
 
   #begin(change: EraChange, done: Completion<void>, context: Context): void {
-    const { host, log, keys } = this.#options;
+    const { host, log, keyExchange } = this.#options;
     const { machine } = log;
-    const draft = draftOf(change);
+    const draft = proposalDraftOf(change);
     if (
       change.type === 'consensus' &&
       isInForce(draft, machine) &&
@@ -174,41 +174,46 @@ class Steward {
       why,
       done,
       era: machine.eraVoting.era.number,
-      untilUs: context.nowUs() + WATCH_US,
+      deadlineUs: context.nowUs() + CHANGE_TIMEOUT_US,
     };
-    const collected = context.completion<readonly VoterKey[]>((outcome) => ({
+    const onKeysCollected = context.completion<readonly VoterKey[]>((outcome) => ({
       type: 'collected',
       outcome,
     }));
-    const tellResult = keys.tell({
+    const tellResult = keyExchange.tell({
       type: 'collect',
       hosts: hostsNeedingKeys(draft, machine),
       newcomer: draft.adds,
-      done: collected,
+      done: onKeysCollected,
     });
     if (tellResult !== 'accepted')
-      collected(failed(changeInProgressError('an exchange of voting keys')));
+      onKeysCollected(failed(changeInProgressError('an exchange of voting keys')));
   }
 
   #refusal(draft: ProposalDraft): DwcpError | null {
-    const { host, log, links, trust, ownership } = this.#options;
-    const distrust = reasonToDistrust(host, trust, ownership.reputes);
-    if (draft.engine === 'raft' && distrust !== null) return untrustedHostsError(distrust);
+    const { host, log, linkedPeers, trust, ownership } = this.#options;
+    const distrustReason = reasonToPreferPbft(host, trust, ownership.reputes);
+    if (draft.engine === 'raft' && distrustReason !== null)
+      return untrustedHostsError(distrustReason);
     if (this.#activeChange !== null)
       return changeInProgressError(describeProposal(this.#activeChange.draft));
     const { leader, problem } = log.group();
     if (leader === null) return noLeaderError(problem);
-    return refusalOf(draft, log.machine, (other) => other === host || links.has(other));
+    return refusalOfProposal(
+      draft,
+      log.machine,
+      (other) => other === host || linkedPeers.has(other),
+    );
   }
 
   #consent(voterKeys: readonly VoterKey[], context: Context): void {
     if (this.#activeChange === null) return;
     const { draft, era, why } = this.#activeChange;
     const { host, pbft } = this.#options;
-    const answered = context.completion<void>((outcome) => ({ type: 'answered', outcome }));
+    const onAnswer = context.completion<void>((outcome) => ({ type: 'answered', outcome }));
     this.#propose(
       { type: 'consent', era, host, why, atMs: pbft.dateMs(), motion: { ...draft, voterKeys } },
-      answered,
+      onAnswer,
     );
     this.#pollOwnRemoval(context);
   }
@@ -226,20 +231,24 @@ class Steward {
   }
 
   #propose(command: OwnershipCommand, done: Completion<void>): void {
-    this.#options.ownership.propose(command, TIMEOUT_MS, (outcome: Outcome<OwnershipAnswer>) => {
-      if (!outcome.ok) return done(outcome);
-      done(
-        outcome.value.ok ? succeeded(undefined) : failed(changeRejectedError(outcome.value.code)),
-      );
-    });
+    this.#options.ownership.propose(
+      command,
+      PROPOSAL_TIMEOUT_MS,
+      (outcome: Outcome<OwnershipAnswer>) => {
+        if (!outcome.ok) return done(outcome);
+        done(
+          outcome.value.ok ? succeeded(undefined) : failed(changeRejectedError(outcome.value.code)),
+        );
+      },
+    );
   }
 
   #poll(context: Context): void {
     if (this.#activeChange === null) return;
-    const { draft, era, untilUs } = this.#activeChange;
+    const { draft, era, deadlineUs } = this.#activeChange;
     const { host, log } = this.#options;
-    const missing = consentMissingError(host, log.machine);
-    if (missing !== null) return this.#end(failed(missing));
+    const consentError = consentMissingError(host, log.machine);
+    if (consentError !== null) return this.#end(failed(consentError));
     if (log.machine.eraVoting.era.number > era && log.group().leader !== null) {
       return this.#end(
         isInForce(draft, log.machine)
@@ -247,7 +256,7 @@ class Steward {
           : failed(changeRejectedError('eraOver')),
       );
     }
-    if (context.nowUs() >= untilUs) return this.#end(failed(changeTimeoutError()));
+    if (context.nowUs() >= deadlineUs) return this.#end(failed(changeTimeoutError()));
     context.setTimer('look', context.nowUs() + POLL_INTERVAL_US, { type: 'look' });
   }
 
@@ -266,15 +275,15 @@ class Steward {
     const reputations = this.#reputation.list(context.nowUs());
     ownership.reputes = reputations.filter((each) => each.host !== host && hosts.has(each.host));
     if (reputations.length === 0 && trust === 'all') return;
-    context.setTimer('review', context.nowUs() + REVIEW_EVERY_US, { type: 'review' });
-    const why = reasonToDistrust(host, trust, ownership.reputes);
+    context.setTimer('review', context.nowUs() + TRUST_REVIEW_INTERVAL_US, { type: 'review' });
+    const why = reasonToPreferPbft(host, trust, ownership.reputes);
     if (why === null || eraVoting.era.engine === 'pbft' || this.#activeChange !== null) return;
     const onAttemptDone: Completion<void> = (outcome) => {
-      if (outcome.ok || outcome.error.message === this.#obstacle) return;
-      this.#obstacle = outcome.error.message;
+      if (outcome.ok || outcome.error.message === this.#lastPbftSwitchFailure) return;
+      this.#lastPbftSwitchFailure = outcome.error.message;
       report(
         { why, code: outcome.error.code },
-        `cannot switch the cluster from raft to pbft yet: ${this.#obstacle}`,
+        `cannot switch the cluster from raft to pbft yet: ${this.#lastPbftSwitchFailure}`,
       );
     };
     this.#begin({ type: 'consensus', engine: 'pbft', why }, onAttemptDone, context);

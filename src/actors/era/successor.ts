@@ -15,7 +15,7 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { type AppliedLog, createInitialMachine } from '../consensus/applied-log.ts';
 import { RestartNeeded } from '../consensus/cluster-errors.ts';
-import { type EngineWiring, groupOf } from '../consensus/engine.ts';
+import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
 import type { PeerEvent } from '../router.ts';
@@ -34,18 +34,18 @@ export interface SuccessorOptions
 }
 
 /** Begins the next era from `machine`, without a quorum. Completes once that is durable. */
-interface ForceRequest {
+interface ForceEraRequest {
   readonly type: 'force';
   readonly machine: OwnershipMachine;
   readonly done: Completion<void>;
 }
 
 /** Lets the answer to `dwcp group recover` reach the operator before the agent restarts. */
-const LINGER_US = 300_000;
+const RESTART_DELAY_US = 300_000;
 
 type SuccessorMessage =
   | PeerEvent
-  | ForceRequest
+  | ForceEraRequest
   | { readonly type: 'keptForced'; readonly outcome: Outcome<void> }
   | { readonly type: 'ended' | 'timer' | 'restart' }
   | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> }
@@ -55,11 +55,11 @@ type Context = ActorContext<SuccessorMessage>;
 
 export function successorActor(
   options: SuccessorOptions,
-): SpawnOptions<Successor, SuccessorMessage> {
+): SpawnOptions<EraTransitionActor, SuccessorMessage> {
   return {
     name: 'successor',
     mailboxLimit: 4096,
-    initialState: (context) => new Successor(options, context),
+    initialState: (context) => new EraTransitionActor(options, context),
     behavior: (successor, message, context) => {
       successor.receive(message, context);
       return successor;
@@ -67,16 +67,16 @@ export function successorActor(
   };
 }
 
-class Successor {
+class EraTransitionActor {
   readonly #options: SuccessorOptions;
   /**
    * The state machine that moves this host to a new log, and its signing keys. Null until the
    * cluster first changes its consensus engine or PBFT voters, so the keys are loaded only if
    * needed.
    */
-  #running: { readonly core: Succession; readonly signer: Keyring } | null = null;
-  #isWoken = false;
-  #forceRequest: ForceRequest | null = null;
+  #activeSuccession: { readonly core: Succession; readonly signer: Keyring } | null = null;
+  #hasRequestedKeys = false;
+  #forceRequest: ForceEraRequest | null = null;
   /** Buffers each peer's latest message while the keys are loading. */
   readonly #bufferedInputs = new Map<string, SuccessionInput>();
 
@@ -116,7 +116,7 @@ class Successor {
       case 'keptForced':
         this.#forceRequest?.done(message.outcome);
         if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
-        return context.setTimer('restart', context.nowUs() + LINGER_US, { type: 'restart' });
+        return context.setTimer('restart', context.nowUs() + RESTART_DELAY_US, { type: 'restart' });
       case 'restart':
         return this.#options.onHalt(new RestartNeeded('its cluster was recovered'));
       case 'timer':
@@ -127,30 +127,30 @@ class Successor {
   }
 
   #onMessage(peer: string, { body }: dwcp.IEnvelope, context: Context): void {
-    const message = decode(body ?? new Uint8Array());
+    const message = decodeEraMessage(body ?? new Uint8Array());
     if (message === null) return;
     const input = { type: 'message', peer, message } as const;
-    if (this.#running !== null) return this.#step(input, context);
+    if (this.#activeSuccession !== null) return this.#step(input, context);
     this.#bufferedInputs.set(peer, input);
     this.#wake(context);
   }
 
   #wake(context: Context): void {
-    if (this.#isWoken) return;
-    this.#isWoken = true;
+    if (this.#hasRequestedKeys) return;
+    this.#hasRequestedKeys = true;
     const { pbft, log, digest } = this.#options;
     const done = context.completion<OpenedKeys>((outcome) => ({ type: 'keys', outcome }));
-    pbft.openKeys(groupOf(log.machine.hosts.initialVoters, digest), done);
+    pbft.openKeys(consensusGroupNameOf(log.machine.hosts.initialVoters, digest), done);
   }
 
   #run(signer: Keyring, context: Context): void {
     const { host: self, engines, digest } = this.#options;
     const { eraConfiguration, record: inherited } = engines.era;
-    this.#running = {
+    this.#activeSuccession = {
       signer,
       core: new Succession({ self, eraConfiguration, inheritedState: inherited, signer, digest }),
     };
-    for (const peer of engines.links) this.#step({ type: 'linkUp', peer }, context);
+    for (const peer of engines.linkedPeers) this.#step({ type: 'linkUp', peer }, context);
     for (const input of this.#bufferedInputs.values()) this.#step(input, context);
     this.#bufferedInputs.clear();
     this.#handOver(context);
@@ -193,7 +193,8 @@ class Successor {
   }
 
   #step(input: SuccessionInput, context: Context): void {
-    for (const effect of this.#running?.core.step({ ...input, nowUs: context.nowUs() }) ?? []) {
+    for (const effect of this.#activeSuccession?.core.step({ ...input, nowUs: context.nowUs() }) ??
+      []) {
       if (effect.type === 'enter') this.#enterEra(effect.inheritedState, context);
       else if (effect.type === 'setTimer')
         context.setTimer('again', effect.atUs, { type: 'timer' });
@@ -234,15 +235,17 @@ class Successor {
    */
   #findNamesakeNumber(initialVoters: readonly string[], lastState: Uint8Array): number | null {
     const { host, boot, log } = this.#options;
-    const first = createInitialMachine({ initialVoters, lastState });
-    const hasBegun = [first, log.machine].some(
+    const initialState = createInitialMachine({ initialVoters, stateAfterLastEntry: lastState });
+    const isThisBootRecorded = [initialState, log.machine].some(
       (machine) => machine.bootOf(host)?.nonce === boot.nonce,
     );
-    const hasPast =
-      first.bootOf(host) !== null ||
-      first.hosts.wasDismissed(host) ||
-      (first.eraVoting.era.engine === 'raft' && this.#hadOtherKey(initialVoters, lastState));
-    return hasPast && !hasBegun && !boot.isJoined ? first.hosts.numberOf(host) : null;
+    const hasNameBeenUsed =
+      initialState.bootOf(host) !== null ||
+      initialState.hosts.wasDismissed(host) ||
+      (initialState.eraVoting.era.engine === 'raft' && this.#hadOtherKey(initialVoters, lastState));
+    return hasNameBeenUsed && !isThisBootRecorded && !boot.isJoined
+      ? initialState.hosts.numberOf(host)
+      : null;
   }
 
   /**
@@ -251,28 +254,31 @@ class Successor {
    * records no agent start.
    */
   #hadOtherKey(initialVoters: readonly string[], lastState: Uint8Array): boolean {
-    const ended = new OwnershipMachine({ initialVoters });
-    ended.restore(lastState);
-    const voterKey = ended.eraVoting.era.voterKeys.find(
+    const previousEraState = new OwnershipMachine({ initialVoters });
+    previousEraState.restore(lastState);
+    const voterKey = previousEraState.eraVoting.era.voterKeys.find(
       ({ nodeId }) => nodeId === this.#options.host,
     );
-    return voterKey !== undefined && voterKey.publicKey !== this.#running?.signer.own.publicKey;
+    return (
+      voterKey !== undefined &&
+      voterKey.publicKey !== this.#activeSuccession?.signer.ownVoterKey.publicKey
+    );
   }
 
   #onEraEntered(era: OpenedEra, context: Context): void {
     const { engines, log, report } = this.#options;
-    assert(this.#running !== null, 'the succession core is running');
+    assert(this.#activeSuccession !== null, 'the succession core is running');
     engines.changeTo(era, log);
     const { number, engine, why } = log.machine.eraVoting.era;
     report(
       { era: number, engine, voters: era.eraConfiguration.voters, why },
       'a new era of the cluster began',
     );
-    this.#run(this.#running.signer, context);
+    this.#run(this.#activeSuccession.signer, context);
   }
 }
 
-function decode(bytes: Uint8Array): dwcp.EraMessage | null {
+function decodeEraMessage(bytes: Uint8Array): dwcp.EraMessage | null {
   try {
     return dwcp.EraMessage.decode(bytes);
   } catch {

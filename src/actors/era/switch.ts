@@ -18,7 +18,7 @@ import type { OpenedEra } from './open.ts';
  * The answer to a command that was pending when the consensus engine was replaced. The proposer
  * then retries it. It may already have run, which is harmless because commands are idempotent.
  */
-const ERA_OVER = succeeded(encodeAnswer({ ok: false, code: 'eraOver', vm: null }));
+const ERA_OVER_ANSWER = succeeded(encodeAnswer({ ok: false, code: 'eraOver', vm: null }));
 
 export interface SwitchWiring extends Omit<EngineWiring, 'log'> {
   /** While this returns false, the engine's messages are dropped in both directions. */
@@ -28,12 +28,13 @@ export interface SwitchWiring extends Omit<EngineWiring, 'log'> {
 export class EngineSwitch implements ActorRef<ReplicaCommand> {
   readonly path = '/engine';
   readonly incarnation = 0;
-  readonly links: Set<string> = new Set();
+  readonly linkedPeers: Set<string> = new Set();
   readonly #wiring: SwitchWiring;
-  readonly #unanswered = new Set<Completion<Uint8Array>>();
-  readonly #stops: (() => void)[] = [];
+  readonly #pendingProposals = new Set<Completion<Uint8Array>>();
+  readonly #actorStopCallbacks: (() => void)[] = [];
   #era: OpenedEra;
-  #running: { readonly log: AppliedLog; readonly engine: ActorRef<ReplicaCommand> } | null = null;
+  #activeEngine: { readonly log: AppliedLog; readonly engine: ActorRef<ReplicaCommand> } | null =
+    null;
 
   constructor(era: OpenedEra, wiring: SwitchWiring) {
     this.#era = era;
@@ -46,11 +47,13 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
 
   get replicaIdentity(): ReplicaIdentity | null {
     const { engine, eraConfiguration } = this.#era;
-    return engine.number === null ? null : { ...eraConfiguration, number: engine.number };
+    return engine.replicaNumber === null
+      ? null
+      : { ...eraConfiguration, number: engine.replicaNumber };
   }
 
   isOfNamesake(machine: OwnershipMachine): boolean {
-    return this.#era.engine.isOfNamesake(machine);
+    return this.#era.engine.listsNamesakeHost(machine);
   }
 
   start(log: AppliedLog): this {
@@ -67,40 +70,43 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
         send(peer, era === 1 ? envelope : { ...envelope, to: `${envelope.to}/${era}` });
       },
     });
-    this.#running = engine === null ? null : { log, engine };
-    for (const peer of this.links) engine?.tell({ type: 'linkUp', peer });
+    this.#activeEngine = engine === null ? null : { log, engine };
+    for (const peer of this.linkedPeers) engine?.tell({ type: 'linkUp', peer });
     return this;
   }
 
   changeTo(era: OpenedEra, log: AppliedLog): void {
-    for (const done of this.#unanswered) done(ERA_OVER);
-    for (const stop of this.#stops.splice(0)) stop();
+    for (const done of this.#pendingProposals) done(ERA_OVER_ANSWER);
+    for (const stop of this.#actorStopCallbacks.splice(0)) stop();
     this.#era = era;
-    log.beginEra(era.beginning);
+    log.beginEra(era.eraStart);
     this.start(log);
   }
 
   tell(message: ReplicaCommand): TellResult {
     if (message.type === 'propose') return this.#propose(message);
-    if (message.type === 'linkUp') this.links.add(message.peer);
-    if (message.type === 'linkDown') this.links.delete(message.peer);
+    if (message.type === 'linkUp') this.linkedPeers.add(message.peer);
+    if (message.type === 'linkDown') this.linkedPeers.delete(message.peer);
     if (message.type === 'envelope') {
       const era = Number(message.envelope.to?.split('/')[2] ?? 1);
       if (era !== this.#era.eraConfiguration.era || !this.#wiring.mayVote()) return 'dead';
     }
-    return this.#running?.engine.tell(message) ?? 'dead';
+    return this.#activeEngine?.engine.tell(message) ?? 'dead';
   }
 
   #propose(message: ReplicaCommand & { type: 'propose' }): TellResult {
-    if (this.#running === null || this.#running.log.machine.eraVoting.passedProposal !== null) {
-      message.done(ERA_OVER);
+    if (
+      this.#activeEngine === null ||
+      this.#activeEngine.log.machine.eraVoting.passedProposal !== null
+    ) {
+      message.done(ERA_OVER_ANSWER);
       return 'accepted';
     }
     const done: Completion<Uint8Array> = (outcome) => {
-      if (this.#unanswered.delete(done)) message.done(outcome);
+      if (this.#pendingProposals.delete(done)) message.done(outcome);
     };
-    const tellResult = this.#running.engine.tell({ ...message, done });
-    if (tellResult === 'accepted') this.#unanswered.add(done);
+    const tellResult = this.#activeEngine.engine.tell({ ...message, done });
+    if (tellResult === 'accepted') this.#pendingProposals.add(done);
     return tellResult;
   }
 
@@ -112,7 +118,8 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
         const ref = actors.spawn({ ...options, name: `${options.name}.${era}` });
         // Opening a log is asynchronous, so an engine may spawn an actor after the engine has been
         // replaced. Stop such an actor at once.
-        if (era === this.#era.eraConfiguration.era) this.#stops.push(() => actors.stop(ref));
+        if (era === this.#era.eraConfiguration.era)
+          this.#actorStopCallbacks.push(() => actors.stop(ref));
         else actors.stop(ref);
         return ref;
       },

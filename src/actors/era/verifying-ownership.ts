@@ -42,7 +42,7 @@ export class VerifyingOwnership implements Ownership {
    * Migration commits that wait for the source to log that its VM is frozen. There is at most one
    * per incoming migration.
    */
-  readonly #commits = new Set<WaitingCommit>();
+  readonly #waitingCommits = new Set<WaitingCommit>();
 
   constructor(self: string, inner: Ownership, log: AppliedLog, runAttestations?: RunAttestations) {
     this.runAttestations = runAttestations;
@@ -70,13 +70,13 @@ export class VerifyingOwnership implements Ownership {
         // other claim of an earlier epoch gets `otherEpoch`. The log's answer must stay as it is,
         // because replicas of all releases have to agree on it.
         const vm = outcome.ok ? outcome.value.vm : null;
-        const isRepeated = vm?.owner === command.host && vm.epoch === command.epoch + 1;
+        const isRepeatedClaim = vm?.owner === command.host && vm.epoch === command.epoch + 1;
         return done(
-          isRepeated ? succeeded({ ok: true, vm }) : failed(this.#notVouchedError(command.vm)),
+          isRepeatedClaim ? succeeded({ ok: true, vm }) : failed(this.#notVouchedError(command.vm)),
         );
       }
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
-      this.#commits.add({ ...command, retry: () => this.propose(command, timeoutMs, done) });
+      this.#waitingCommits.add({ ...command, retry: () => this.propose(command, timeoutMs, done) });
       this.#releaseCommits();
     });
   }
@@ -108,16 +108,16 @@ export class VerifyingOwnership implements Ownership {
     return this.#inner.history(vm);
   }
 
-  highestEpochGone(): number {
-    return this.#inner.highestEpochGone();
+  highestRetiredEpoch(): number {
+    return this.#inner.highestRetiredEpoch();
   }
 
   group(): GroupView {
     const { era, votesByProposal, votesNeeded: needed } = this.#log.machine.eraVoting;
     const { engine, number, sinceMs, why } = era;
-    const proposals = votesByProposal.map((backing) => ({
-      what: describeProposal(backing[0].motion),
-      by: backing.map(({ host }) => host),
+    const proposals = votesByProposal.map((supportingVotes) => ({
+      what: describeProposal(supportingVotes[0].motion),
+      by: supportingVotes.map(({ host }) => host),
       needed,
     }));
     const consensus = {
@@ -148,22 +148,24 @@ export class VerifyingOwnership implements Ownership {
   }
 
   #releaseCommits(): void {
-    for (const commit of this.#commits) {
+    for (const commit of this.#waitingCommits) {
       const { vm, migrationId, retry } = commit;
-      const isOpen = this.#isVerifying && this.get(vm)?.migration?.migrationId === migrationId;
-      if (isOpen && !this.#log.machine.attestations.isFreezeAttested(vm, migrationId)) continue;
-      this.#commits.delete(commit);
+      const isMigrationPending =
+        this.#isVerifying && this.get(vm)?.migration?.migrationId === migrationId;
+      if (isMigrationPending && !this.#log.machine.attestations.isFreezeAttested(vm, migrationId))
+        continue;
+      this.#waitingCommits.delete(commit);
       retry();
     }
   }
 
   #notVouchedError(vm: string): DwcpError {
-    const missing = this.#log.machine.attestations.vouchesMissing(vm, this.#self);
+    const missingVouchCount = this.#log.machine.attestations.vouchesMissing(vm, this.#self);
     return new DwcpError(
       'ERR_DWCP_CONSENT',
       `under consensus "pbft", other voters must confirm that the host that owns "${vm}" is powered off before another host may take the VM over`,
       {
-        hint: `On ${missing} more of the voters run: dwcp group vouch ${shellQuote(vm)} --for ${this.#self} --host-is-fenced. Then claim it again.`,
+        hint: `On ${missingVouchCount} more of the voters run: dwcp group vouch ${shellQuote(vm)} --for ${this.#self} --host-is-fenced. Then claim it again.`,
       },
     );
   }

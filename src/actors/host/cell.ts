@@ -21,11 +21,11 @@ interface ArmedTimer<M> {
 // biome-ignore lint/suspicious/noExplicitAny: cells of all types share one tree.
 export type AnyCell = Cell<any, any>;
 
-const cells = new WeakMap<object, AnyCell>();
+const cellsByRef = new WeakMap<object, AnyCell>();
 
 /** Returns the cell behind an actor reference that this runtime created. */
 export function cellOf(ref: object): AnyCell {
-  const cell = cells.get(ref);
+  const cell = cellsByRef.get(ref);
   assert(cell !== undefined, 'a reference made by this kind of host');
   return cell;
 }
@@ -51,7 +51,7 @@ export class Cell<S, M> implements ActorContext<M> {
   readonly #timers = new Map<string, ArmedTimer<M>>();
   #watchers: { readonly cell: AnyCell; readonly toMessage: (terminated: Terminated) => unknown }[] =
     [];
-  #effects: (() => void)[] = [];
+  #pendingEffects: (() => void)[] = [];
   #state: { readonly value: S } | null = null;
 
   constructor(runtime: ActorRuntime, parent: AnyCell | null, options: SpawnOptions<S, M>) {
@@ -67,7 +67,7 @@ export class Cell<S, M> implements ActorContext<M> {
       incarnation: runtime.nextIncarnation(),
       tell: (message) => this.tell(message),
     };
-    cells.set(this.self, this);
+    cellsByRef.set(this.self, this);
     this.waker = runtime.createWaker(this);
   }
 
@@ -212,7 +212,7 @@ export class Cell<S, M> implements ActorContext<M> {
 
   effect(run: () => void): void {
     this.#assertInTurn('effect');
-    this.#effects.push(run);
+    this.#pendingEffects.push(run);
   }
 
   // -------------------------------------------------------------------------------------------------
@@ -229,7 +229,12 @@ export class Cell<S, M> implements ActorContext<M> {
     }
     this.#state = { value: state };
     // An effect may add further effects, so the list is drained, not copied.
-    for (let run = this.#effects.shift(); run !== undefined; run = this.#effects.shift()) run();
+    for (
+      let run = this.#pendingEffects.shift();
+      run !== undefined;
+      run = this.#pendingEffects.shift()
+    )
+      run();
   }
 
   #assertInTurn(what: string): void {

@@ -17,9 +17,9 @@ export interface MailboxEntry<M> {
 export class Mailbox<M> {
   readonly #limit: number;
   #entries: MailboxEntry<M>[] = [];
-  #head = 0;
+  #headIndex = 0;
   #unreservedCount = 0;
-  #liveCount = 0;
+  #deliverableCount = 0;
 
   constructor(limit: number) {
     this.#limit = limit;
@@ -27,7 +27,7 @@ export class Mailbox<M> {
 
   /** Messages that will still be delivered. */
   get size(): number {
-    return this.#liveCount;
+    return this.#deliverableCount;
   }
 
   /** Queues an ordinary message. Returns false, without queueing it, if the mailbox is full. */
@@ -45,23 +45,23 @@ export class Mailbox<M> {
   cancel(entry: MailboxEntry<M>): void {
     if (entry.cancelled) return;
     entry.cancelled = true;
-    this.#liveCount -= 1;
+    this.#deliverableCount -= 1;
   }
 
   take(): MailboxEntry<M> | null {
     for (;;) {
-      const entry = this.#entries[this.#head];
+      const entry = this.#entries[this.#headIndex];
       if (entry === undefined) return null;
-      this.#head += 1;
-      if (this.#head === this.#entries.length || this.#head >= 1024) {
-        this.#entries = this.#entries.slice(this.#head);
-        this.#head = 0;
+      this.#headIndex += 1;
+      if (this.#headIndex === this.#entries.length || this.#headIndex >= 1024) {
+        this.#entries = this.#entries.slice(this.#headIndex);
+        this.#headIndex = 0;
       }
       if (entry.cancelled) continue;
       // Mark the message as cancelled now that it has left the queue, so that a later `cancel` of
-      // it does not decrement `#liveCount` a second time.
+      // it does not decrement `#deliverableCount` a second time.
       entry.cancelled = true;
-      this.#liveCount -= 1;
+      this.#deliverableCount -= 1;
       if (!entry.reserved) this.#unreservedCount -= 1;
       return entry;
     }
@@ -69,7 +69,7 @@ export class Mailbox<M> {
 
   #push(entry: MailboxEntry<M>): MailboxEntry<M> {
     this.#entries.push(entry);
-    this.#liveCount += 1;
+    this.#deliverableCount += 1;
     return entry;
   }
 }

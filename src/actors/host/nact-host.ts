@@ -26,11 +26,11 @@ const MESSAGES_PER_TURN = 64;
 /** `EX_SOFTWARE` of sysexits.h. */
 const EXIT_SOFTWARE = 70;
 
-let hosts = 0;
+let createdHostCount = 0;
 
 export function createNactHost(options: NactHostOptions): ActorHost {
-  hosts += 1;
-  const system = start({ name: `dwcp-${hosts}` } as never);
+  createdHostCount += 1;
+  const system = start({ name: `dwcp-${createdHostCount}` } as never);
   let stopped = false;
   return new ActorRuntime({
     clock: options.clock,
@@ -38,7 +38,7 @@ export function createNactHost(options: NactHostOptions): ActorHost {
     onFatal: options.onFatal ?? exitOnFatal,
     onDeadLetter: options.onDeadLetter ?? (() => {}),
     onCrash: options.onCrash ?? (() => {}),
-    settle: (done) => {
+    whenIdle: (done) => {
       if (!stopped) stop(system);
       stopped = true;
       // `done` runs after the `setImmediate` callbacks that nact's actors scheduled before they
@@ -63,9 +63,9 @@ class NactWaker implements Waker {
     const turn = (): void => {
       // `#isScheduled` means that a turn is already scheduled. It stays set while the actor runs, so that
       // messages which arrive and are handled during this turn do not schedule another, empty turn.
-      const isMore = cell.turn(MESSAGES_PER_TURN);
+      const hasMoreMessages = cell.turn(MESSAGES_PER_TURN);
       this.#isScheduled = false;
-      if (isMore) this.wake();
+      if (hasMoreMessages) this.wake();
     };
     const onCrash = (_message: unknown, _error: unknown, context: { stop: symbol }): symbol =>
       context.stop;

@@ -25,7 +25,7 @@ export interface RuntimeOptions {
    */
   readonly onCrash: (crash: ActorCrash) => void;
   /** Called at shutdown. Calls `done` once the scheduler has no more actor code to run. */
-  readonly settle: (done: () => void) => void;
+  readonly whenIdle: (done: () => void) => void;
 }
 
 export interface ActorCrash {
@@ -40,12 +40,12 @@ export class ActorRuntime implements ActorHost {
   readonly #roots = new Map<string, AnyCell>();
   readonly #cells = new Set<AnyCell>();
   readonly #pendingStops: AnyCell[] = [];
-  #running: AnyCell | null = null;
-  #ending = false;
-  #shutDown = false;
-  #incarnations = 0;
-  #messages = 0;
-  #deadLetters = 0;
+  #runningCell: AnyCell | null = null;
+  #isTearingDown = false;
+  #isShutDown = false;
+  #lastIncarnation = 0;
+  #deliveredCount = 0;
+  #deadLetterCount = 0;
 
   constructor(options: RuntimeOptions) {
     this.#options = options;
@@ -53,7 +53,7 @@ export class ActorRuntime implements ActorHost {
   }
 
   spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M> {
-    assert(!this.#shutDown, 'the host still runs');
+    assert(!this.#isShutDown, 'the host still runs');
     return this.spawnCell(null, options);
   }
 
@@ -66,16 +66,16 @@ export class ActorRuntime implements ActorHost {
     for (const cell of this.#cells) queued += cell.mailbox.size;
     return {
       actors: this.#cells.size,
-      messages: this.#messages,
-      deadLetters: this.#deadLetters,
+      messages: this.#deliveredCount,
+      deadLetters: this.#deadLetterCount,
       queued,
     };
   }
 
   shutdown(done: () => void): void {
-    this.#shutDown = true;
+    this.#isShutDown = true;
     for (const cell of [...this.#roots.values()].reverse()) this.stopCell(cell);
-    this.#options.settle(done);
+    this.#options.whenIdle(done);
   }
 
   // ---- methods that `Cell` calls ----
@@ -85,20 +85,20 @@ export class ActorRuntime implements ActorHost {
   }
 
   nextIncarnation(): number {
-    this.#incarnations += 1;
-    return this.#incarnations;
+    this.#lastIncarnation += 1;
+    return this.#lastIncarnation;
   }
 
   isRunning(cell: AnyCell): boolean {
-    return this.#running === cell;
+    return this.#runningCell === cell;
   }
 
   delivered(): void {
-    this.#messages += 1;
+    this.#deliveredCount += 1;
   }
 
   deadLetter(letter: DeadLetter): void {
-    this.#deadLetters += 1;
+    this.#deadLetterCount += 1;
     this.#options.onDeadLetter(letter);
   }
 
@@ -118,8 +118,8 @@ export class ActorRuntime implements ActorHost {
    * Delivers one message: runs the behaviour, then its effects, then any stops that they requested.
    */
   run(cell: AnyCell, deliver: () => void): void {
-    assert(this.#running === null, 'no behaviour runs inside another');
-    this.#running = cell;
+    assert(this.#runningCell === null, 'no behaviour runs inside another');
+    this.#runningCell = cell;
     try {
       deliver();
     } catch (error) {
@@ -127,7 +127,7 @@ export class ActorRuntime implements ActorHost {
       this.stopCell(cell);
       this.report(cell, error);
     } finally {
-      this.#running = null;
+      this.#runningCell = null;
     }
     this.#endPending();
   }
@@ -145,14 +145,14 @@ export class ActorRuntime implements ActorHost {
   }
 
   #endPending(): void {
-    if (this.#running !== null || this.#ending) return;
-    this.#ending = true;
+    if (this.#runningCell !== null || this.#isTearingDown) return;
+    this.#isTearingDown = true;
     try {
       for (let next = this.#pendingStops.shift(); next; next = this.#pendingStops.shift()) {
         this.#end(next);
       }
     } finally {
-      this.#ending = false;
+      this.#isTearingDown = false;
     }
   }
 

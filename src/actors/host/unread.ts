@@ -6,6 +6,6 @@ interface MaybeRequest {
 }
 
 /** An `onUnread` that fails each request left in the mailbox, so that no caller waits for ever. */
-export function refuseRequests(error: () => DwcpError): (message: MaybeRequest) => void {
-  return ({ done }) => done?.(failed(error()));
+export function failUnreadRequests(createError: () => DwcpError): (message: MaybeRequest) => void {
+  return ({ done }) => done?.(failed(createError()));
 }

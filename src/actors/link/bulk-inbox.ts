@@ -5,22 +5,22 @@ import type { BulkStream, BulkStreamEvent } from '../../ports/transport.ts';
  * reads the peer's name, to that peer's link. This adapter keeps a close event from being lost in
  * between.
  */
-export class BulkInbox {
+export class StreamEventRelay {
   readonly stream: BulkStream;
   #target: (event: BulkStreamEvent) => void;
-  #closed: BulkStreamEvent | null = null;
+  #closeEvent: BulkStreamEvent | null = null;
 
   constructor(stream: BulkStream, target: (event: BulkStreamEvent) => void) {
     this.stream = stream;
     this.#target = target;
     stream.subscribe((event) => {
-      if (event.type === 'closed') this.#closed = event;
+      if (event.type === 'closed') this.#closeEvent = event;
       this.#target(event);
     });
   }
 
   setTarget(target: (event: BulkStreamEvent) => void): void {
     this.#target = target;
-    if (this.#closed !== null) target(this.#closed);
+    if (this.#closeEvent !== null) target(this.#closeEvent);
   }
 }

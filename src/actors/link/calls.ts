@@ -9,15 +9,15 @@ import { address as addressForm } from '../../util/input/address.ts';
 import type { LinksOptions } from './spawn.ts';
 
 /** The limit on accepted connections that have not sent a frame yet. */
-const CALLERS_MAX = 64;
+const SILENT_CONNECTIONS_MAX = 64;
 
-export class LinkCalls {
+export class AddressAnnouncer {
   readonly #options: LinksOptions;
   /**
-   * The accepted connections that have not sent a frame yet, oldest first. Beyond `CALLERS_MAX`,
+   * The accepted connections that have not sent a frame yet, oldest first. Beyond `SILENT_CONNECTIONS_MAX`,
    * the oldest is closed.
    */
-  readonly #callers: ControlChannel[] = [];
+  readonly #silentConnections: ControlChannel[] = [];
 
   constructor(options: LinksOptions) {
     this.#options = options;
@@ -53,18 +53,19 @@ export class LinkCalls {
   }
 
   answer(channel: ControlChannel): void {
-    const { onCall } = this.#options;
-    if (onCall === undefined) return channel.close();
-    this.#callers.push(channel);
-    if (this.#callers.length > CALLERS_MAX) this.#callers.shift()?.close();
+    const { onAddressAnnounced } = this.#options;
+    if (onAddressAnnounced === undefined) return channel.close();
+    this.#silentConnections.push(channel);
+    if (this.#silentConnections.length > SILENT_CONNECTIONS_MAX)
+      this.#silentConnections.shift()?.close();
     channel.subscribe((event) => {
       const call = event.type === 'closed' ? null : decodeLinkCall(event.frame);
       if (refuseIfNameTaken(call, channel, this.#options)) return;
-      const at = this.#callers.indexOf(channel);
-      if (at >= 0) this.#callers.splice(at, 1);
+      const at = this.#silentConnections.indexOf(channel);
+      if (at >= 0) this.#silentConnections.splice(at, 1);
       if (event.type === 'closed') return;
       const address = addressForm.read(call);
-      if (address !== null && address.port !== 0) onCall(channel.peer, address);
+      if (address !== null && address.port !== 0) onAddressAnnounced(channel.peer, address);
       channel.close();
     });
   }

@@ -4,8 +4,8 @@
  */
 import type { BulkTransport } from '../../ports/transport.ts';
 
-export const CONTENT_CACHE = 'content-cache';
+export const CONTENT_CACHE_FEATURE = 'content-cache';
 
-export function contentFeatures(bulk: BulkTransport): readonly string[] {
-  return bulk.contentCache() === null ? [] : [CONTENT_CACHE];
+export function contentCacheFeatures(bulk: BulkTransport): readonly string[] {
+  return bulk.contentCache() === null ? [] : [CONTENT_CACHE_FEATURE];
 }

@@ -10,14 +10,14 @@ import type {
   ExpectedConnection,
 } from '../../ports/transport.ts';
 import {
-  checkAccept,
+  encodeJoinRequest,
   type JoinKey,
-  makeJoin,
   NONCE_BYTES,
+  verifyJoinAccept,
 } from '../../protocols/link/stream-join.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 
-export interface DedicatedOptions {
+export interface DedicatedBrokerOptions {
   readonly nodeId: string;
   readonly peer: string;
   readonly key: JoinKey;
@@ -27,33 +27,33 @@ export interface DedicatedOptions {
 
 /** Tickets count up from here, far above every stream's index. */
 const FIRST_TICKET = 2 ** 31;
-const TICKETS = 2 ** 31;
+const TICKET_RANGE_SIZE = 2 ** 31;
 
 export function isTicket(streamIndex: number): boolean {
   return streamIndex >= FIRST_TICKET;
 }
 
-export class SessionConnections implements DedicatedConnections {
-  readonly #options: DedicatedOptions;
-  readonly #expected = new Map<number, (connection: DedicatedConnection) => void>();
+export class DedicatedConnectionBroker implements DedicatedConnections {
+  readonly #options: DedicatedBrokerOptions;
+  readonly #callbacksByTicket = new Map<number, (connection: DedicatedConnection) => void>();
   /** The connections, and the streams that are still in their handshake. */
-  readonly #open = new Set<BulkStream | DedicatedConnection>();
-  #issued = 0;
+  readonly #openConnections = new Set<BulkStream | DedicatedConnection>();
+  #issuedTicketCount = 0;
 
-  constructor(options: DedicatedOptions) {
+  constructor(options: DedicatedBrokerOptions) {
     this.#options = options;
   }
 
   expect(onConnection: (connection: DedicatedConnection) => void): ExpectedConnection {
-    const ticket = FIRST_TICKET + (this.#issued++ % TICKETS);
-    let arrived: DedicatedConnection | null = null;
-    this.#expected.set(ticket, (connection) => {
-      arrived = connection;
+    const ticket = FIRST_TICKET + (this.#issuedTicketCount++ % TICKET_RANGE_SIZE);
+    let acceptedConnection: DedicatedConnection | null = null;
+    this.#callbacksByTicket.set(ticket, (connection) => {
+      acceptedConnection = connection;
       onConnection(connection);
     });
     const close = (): void => {
-      this.#expected.delete(ticket);
-      arrived?.close();
+      this.#callbacksByTicket.delete(ticket);
+      acceptedConnection?.close();
     };
     return { ticket, close };
   }
@@ -62,17 +62,17 @@ export class SessionConnections implements DedicatedConnections {
     const { nodeId: node, peer, key, dial, randomBytes } = this.#options;
     const nonce = randomBytes(NONCE_BYTES);
     const stream = dial();
-    this.#open.add(stream);
+    this.#openConnections.add(stream);
     stream.subscribe((event) => {
       if (event.type === 'challenge') {
         return stream.sendJoin(
-          makeJoin(key, event.challenge, { node, streamIndex: ticket, nonce }),
+          encodeJoinRequest(key, event.challenge, { node, streamIndex: ticket, nonce }),
         );
       }
-      if (!this.#open.delete(stream)) return;
-      const isOurs =
-        event.type === 'join' && checkAccept(key, event.challenge, nonce, event.message);
-      const connection = isOurs ? this.#detachConnection(stream) : null;
+      if (!this.#openConnections.delete(stream)) return;
+      const isAuthenticated =
+        event.type === 'join' && verifyJoinAccept(key, event.challenge, nonce, event.message);
+      const connection = isAuthenticated ? this.#detachConnection(stream) : null;
       if (connection !== null) return done(succeeded(connection));
       stream.close();
       done(failed((event.type === 'closed' ? event.error : null) ?? notAcceptedError(peer)));
@@ -81,29 +81,29 @@ export class SessionConnections implements DedicatedConnections {
 
   /** Takes a stream whose request was authenticated. A ticket admits one connection. */
   accept(ticket: number, stream: BulkStream, answer: Uint8Array): void {
-    const onConnection = this.#expected.get(ticket);
+    const onConnection = this.#callbacksByTicket.get(ticket);
     if (onConnection === undefined) return stream.close();
-    this.#expected.delete(ticket);
+    this.#callbacksByTicket.delete(ticket);
     stream.sendJoin(answer);
     const connection = this.#detachConnection(stream);
     if (connection !== null) onConnection(connection);
   }
 
   close(): void {
-    this.#expected.clear();
-    for (const each of [...this.#open]) each.close();
+    this.#callbacksByTicket.clear();
+    for (const each of [...this.#openConnections]) each.close();
   }
 
   #detachConnection(stream: BulkStream): DedicatedConnection | null {
-    const released = stream.release();
-    if (released === null) return null;
+    const releasedConnection = stream.release();
+    if (releasedConnection === null) return null;
     const connection: DedicatedConnection = {
-      ...released,
+      ...releasedConnection,
       close: () => {
-        if (this.#open.delete(connection)) released.close();
+        if (this.#openConnections.delete(connection)) releasedConnection.close();
       },
     };
-    this.#open.add(connection);
+    this.#openConnections.add(connection);
     return connection;
   }
 }

@@ -6,14 +6,14 @@ import type { LinkContext } from './messages.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 
 export class LinkDialler {
-  readonly #links: LinksOptions;
+  readonly #linksOptions: LinksOptions;
   readonly #peer: PeerOptions;
   readonly #random: RandomStream;
   #isDialling = false;
-  #failures = 0;
+  #consecutiveFailures = 0;
 
   constructor(links: LinksOptions, peer: PeerOptions) {
-    this.#links = links;
+    this.#linksOptions = links;
     this.#peer = peer;
     this.#random = links.random.stream(`link-${peer.id}`);
   }
@@ -23,7 +23,7 @@ export class LinkDialler {
     this.#isDialling = true;
     const done = context.completion<ControlChannel>((outcome) => ({ type: 'dialled', outcome }));
     const { address, id } = this.#peer;
-    context.effect(() => this.#links.control.dial(address, id, done));
+    context.effect(() => this.#linksOptions.control.dial(address, id, done));
   }
 
   onDialResult(): void {
@@ -32,12 +32,12 @@ export class LinkDialler {
 
   /** Resets the backoff after the link has come up. */
   resetBackoff(): void {
-    this.#failures = 0;
+    this.#consecutiveFailures = 0;
   }
 
   scheduleDial(context: LinkContext): void {
-    const atUs = context.nowUs() + backoffUs(this.#failures, this.#random);
-    this.#failures += 1;
+    const atUs = context.nowUs() + backoffUs(this.#consecutiveFailures, this.#random);
+    this.#consecutiveFailures += 1;
     context.setTimer('dial', atUs, { type: 'dial' });
   }
 }

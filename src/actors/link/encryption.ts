@@ -7,16 +7,16 @@ import { type Cipher, DEFAULT_CIPHER } from '../../ports/encryption.ts';
 import type { BulkKeys } from '../../ports/transport.ts';
 import type { EncryptionPolicy } from '../../protocols/link/encryption.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
-import { linkSecrets } from '../../protocols/link/link-keys.ts';
+import { deriveLinkSecrets } from '../../protocols/link/link-keys.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
 
-interface Trust {
+interface EncryptionOptions {
   readonly encryption?: 'on' | 'off';
   readonly cipher?: Cipher;
 }
 
 export function encryptionPolicy(
-  { encryption = 'on', cipher = DEFAULT_CIPHER }: Trust,
+  { encryption = 'on', cipher = DEFAULT_CIPHER }: EncryptionOptions,
   { trustedNetwork = encryption === 'off' }: { readonly trustedNetwork?: boolean | undefined },
 ): EncryptionPolicy {
   return trustedNetwork ? 'off' : cipher;
@@ -31,10 +31,10 @@ interface SessionEndpoints {
 
 /** Null if neither side wants encryption. The caller wipes the keys after installing them. */
 export function sessionKeys(
-  ends: SessionEndpoints,
+  endpoints: SessionEndpoints,
   { encryption }: LinkAgreement,
 ): BulkKeys | null {
   if (encryption === null) return null;
   const { keyBits } = encryption;
-  return { keyBits, ...linkSecrets({ ...ends, hmac: hmacSha256, encryption }) };
+  return { keyBits, ...deriveLinkSecrets({ ...endpoints, hmac: hmacSha256, encryption }) };
 }

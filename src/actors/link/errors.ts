@@ -32,7 +32,7 @@ export function linkLostError(peer: string, why: string): DwcpError {
   });
 }
 
-export function protocolViolation(what: string): DwcpError {
+export function protocolViolationError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_PROTOCOL', what, {
     hint: 'Check that both hosts run a compatible release of dwcp.',
   });

@@ -8,9 +8,9 @@ import { ENCRYPTION_FEATURES, requiredFeaturesFor } from '../../protocols/link/e
 import { type LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
 import { KEY_RANDOM_BYTES } from '../../protocols/link/link-keys.ts';
 import type { DwcpError } from '../../util/errors.ts';
-import { contentFeatures } from './content.ts';
+import { contentCacheFeatures } from './content.ts';
 import { MODES_FEATURE } from './modes.ts';
-import { rdmaFeatures, rdmaRequired } from './rdma.ts';
+import { rdmaFeatures, requiredRdmaFeatures } from './rdma.ts';
 import { TCP_ZERO_COPY_FEATURE } from './reusable-bulk-link.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 
@@ -21,10 +21,10 @@ export interface LinkOptions {
   readonly bulkPort: number;
 }
 
-export class LinkGreeter {
+export class LinkHandshakeFactory {
   readonly #options: LinkOptions;
   #lastPeerIncarnation: Uint8Array | null = null;
-  #loggedObjection: string | null = null;
+  #lastLoggedRefusalCode: string | null = null;
 
   constructor(options: LinkOptions) {
     this.#options = options;
@@ -38,7 +38,7 @@ export class LinkGreeter {
       peer: peer.id,
       incarnation,
       features: [
-        ...[MODES_FEATURE, ...ENCRYPTION_FEATURES, ...contentFeatures(links.bulk)],
+        ...[MODES_FEATURE, ...ENCRYPTION_FEATURES, ...contentCacheFeatures(links.bulk)],
         ...rdmaFeatures(rdma),
         ...(links.bulk.hasTcpZeroCopy ? [TCP_ZERO_COPY_FEATURE] : []),
         ...new Set(links.features),
@@ -46,12 +46,12 @@ export class LinkGreeter {
       lastPeerIncarnation: this.#lastPeerIncarnation,
       requiredFeatures: [
         ...requiredFeaturesFor(peer.encryptionPolicy ?? DEFAULT_CIPHER),
-        ...rdmaRequired(rdma),
+        ...requiredRdmaFeatures(rdma),
       ],
       keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
       bulkListen: { host: links.bulkListen.host, port: bulkPort },
       introduction: links.guard?.introduction(peer.id),
-      objectionTo: (introduction) => {
+      checkIntroduction: (introduction) => {
         links.guard?.onIntroduction(peer.id, introduction);
         return this.objection();
       },
@@ -68,11 +68,11 @@ export class LinkGreeter {
     const { links, peer } = this.#options;
     const { guard, log } = links;
     const error = guard?.refusalOf(peer.id) ?? null;
-    if (error !== null && error.code !== this.#loggedObjection) {
+    if (error !== null && error.code !== this.#lastLoggedRefusalCode) {
       const { code, message, hint } = error;
       log?.({ peer: peer.id, code, hint }, `refused a link: ${message}`);
     }
-    this.#loggedObjection = error?.code ?? null;
+    this.#lastLoggedRefusalCode = error?.code ?? null;
     return error;
   }
 }

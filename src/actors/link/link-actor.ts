@@ -1,7 +1,7 @@
 /** Runs a `Link` as an actor. */
 
 import type { SpawnOptions } from '../host/system.ts';
-import { refuseRequests } from '../host/unread.ts';
+import { failUnreadRequests } from '../host/unread.ts';
 import { linkLostError } from './errors.ts';
 import type { LinkOptions } from './greeter.ts';
 import { Link } from './link.ts';
@@ -23,6 +23,6 @@ export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage>
       return link;
     },
     onStop: (link) => link.close(),
-    onUnread: refuseRequests(() => linkLostError(options.peer.id, 'it was closed')),
+    onUnread: failUnreadRequests(() => linkLostError(options.peer.id, 'it was closed')),
   };
 }

@@ -1,37 +1,37 @@
 /** Gathers the facts for the rule of `protocols/link/encoding.ts`, and applies its choice. */
 
 import type { LinkMode } from '../../ports/link-mode.ts';
-import type { BulkLink, WireProbe } from '../../ports/transport.ts';
+import type { BandwidthProbe, BulkLink } from '../../ports/transport.ts';
 import {
   chooseEncoding,
   type EncodingFacts,
   isWorthProbing,
 } from '../../protocols/link/encoding.ts';
 import type { PathSample } from '../../protocols/link/mode-path.ts';
-import { NetworkRate, PROBE_BYTES } from '../../protocols/link/network-rate.ts';
+import { NetworkRateEstimator, PROBE_BYTES } from '../../protocols/link/network-rate.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinksOptions } from './spawn.ts';
 
 /** A smaller transfer would gain less than the probe costs. */
-const PROBED_BYTES_MIN = 8 * PROBE_BYTES;
+const PROBED_TRANSFER_BYTES_MIN = 8 * PROBE_BYTES;
 const PROBE_POLL_US = 5_000;
 
-type Settings = Pick<EncodingFacts, 'mode' | 'isPinned' | 'limitBytesPerSec'>;
+type CodecSettings = Pick<EncodingFacts, 'mode' | 'isModePinned' | 'limitBytesPerSec'>;
 
-export class LinkCodec {
-  readonly #links: LinksOptions;
+export class LinkCodecSelector {
+  readonly #linksOptions: LinksOptions;
   readonly #peer: string;
-  readonly #network = new NetworkRate();
+  readonly #networkRate = new NetworkRateEstimator();
   /** The migrations that asked for encoding because they do not converge. */
-  readonly #forcing = new Set<string>();
-  #settings: Settings;
+  readonly #forcingMigrationIds = new Set<string>();
+  #settings: CodecSettings;
   #bulk: BulkLink | null = null;
-  #probing: { readonly probe: WireProbe; readonly sinceUs: number } | null = null;
+  #activeProbe: { readonly probe: BandwidthProbe; readonly startedAtUs: number } | null = null;
 
   constructor(links: LinksOptions, peer: string, mode: LinkMode) {
-    this.#links = links;
+    this.#linksOptions = links;
     this.#peer = peer;
-    this.#settings = { mode, isPinned: links.mode !== 'auto', limitBytesPerSec: 0 };
+    this.#settings = { mode, isModePinned: links.mode !== 'auto', limitBytesPerSec: 0 };
   }
 
   /** Takes a new bulk link. What was learned over the last one is kept. */
@@ -40,7 +40,7 @@ export class LinkCodec {
     this.#apply();
   }
 
-  set(changed: Partial<Settings>): void {
+  set(changed: Partial<CodecSettings>): void {
     this.#settings = { ...this.#settings, ...changed };
     this.#apply();
   }
@@ -48,30 +48,30 @@ export class LinkCodec {
   /** Encodes until `endForcing`. False if the link encoded already. */
   force(migrationId: string): boolean {
     const wasRaw = chooseEncoding(this.#facts()).kind === 'raw';
-    this.#forcing.add(migrationId);
+    this.#forcingMigrationIds.add(migrationId);
     this.#apply();
     return wasRaw;
   }
 
   endForcing(migrationId: string): void {
-    if (this.#forcing.delete(migrationId)) this.#apply();
+    if (this.#forcingMigrationIds.delete(migrationId)) this.#apply();
   }
 
   /** Probes the network if need be, while the destination prepares for the transfer. */
   willSend(bytes: number, context: LinkContext): void {
     const nowUs = context.nowUs();
-    if (this.#probing !== null || this.#network.isTrusted(nowUs)) return;
-    if (bytes < PROBED_BYTES_MIN || !isWorthProbing(this.#facts())) return;
+    if (this.#activeProbe !== null || this.#networkRate.isTrusted(nowUs)) return;
+    if (bytes < PROBED_TRANSFER_BYTES_MIN || !isWorthProbing(this.#facts())) return;
     const probe = this.#bulk?.probe?.(PROBE_BYTES) ?? null;
     if (probe === null) return;
-    this.#probing = { probe, sinceUs: nowUs };
+    this.#activeProbe = { probe, startedAtUs: nowUs };
     this.#schedulePoll(context);
   }
 
   pollProbe(context: LinkContext): void {
-    if (this.#probing === null) return;
-    const { probe, sinceUs } = this.#probing;
-    if (!this.#network.onProbeProgress(probe.progress(), sinceUs, context.nowUs())) {
+    if (this.#activeProbe === null) return;
+    const { probe, startedAtUs } = this.#activeProbe;
+    if (!this.#networkRate.onProbeProgress(probe.progress(), startedAtUs, context.nowUs())) {
       return this.#schedulePoll(context);
     }
     // Pages wait until the probe is closed, so the first of them already get this choice.
@@ -80,15 +80,15 @@ export class LinkCodec {
   }
 
   onSample({ atUs, bytesPerSec }: PathSample, context: LinkContext): void {
-    this.#network.onSample(bytesPerSec, atUs);
+    this.#networkRate.onSample(bytesPerSec, atUs);
     this.#onRateUpdated(context);
   }
 
   sessionEnded(): void {
     this.#endProbe();
-    this.#network.markStale();
+    this.#networkRate.markStale();
     // A migration that ends while the link is down cannot call `endForcing`.
-    this.#forcing.clear();
+    this.#forcingMigrationIds.clear();
     this.#apply();
   }
 
@@ -97,25 +97,29 @@ export class LinkCodec {
   }
 
   #endProbe(): void {
-    this.#probing?.probe.close();
-    this.#probing = null;
+    this.#activeProbe?.probe.close();
+    this.#activeProbe = null;
   }
 
   #onRateUpdated(context: LinkContext): void {
     const before = this.#bulk?.codecPolicy().kind;
     this.#apply();
     if (this.#bulk?.codecPolicy().kind === before) return;
-    const fields = { peer: this.#peer, bytesPerSec: this.#network.bytesPerSec };
+    const fields = { peer: this.#peer, bytesPerSec: this.#networkRate.bytesPerSec };
     const text =
       before === 'raw'
         ? 'compressing, because the network is the limit'
         : 'no longer compressing, because the network is fast';
-    context.effect(() => this.#links.log?.(fields, text));
+    context.effect(() => this.#linksOptions.log?.(fields, text));
   }
 
   #facts(): EncodingFacts {
-    const networkBytesPerSec = this.#network.bytesPerSec;
-    return { ...this.#settings, networkBytesPerSec, isForced: this.#forcing.size > 0 };
+    const networkBytesPerSec = this.#networkRate.bytesPerSec;
+    return {
+      ...this.#settings,
+      networkBytesPerSec,
+      isEncodingForced: this.#forcingMigrationIds.size > 0,
+    };
   }
 
   /** Sets only a new policy, because the engine then drops its own estimate of the wire's rate. */

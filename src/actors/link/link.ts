@@ -17,24 +17,24 @@ import {
   refusalEffects,
 } from '../../protocols/link/handshake.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
-import { nextBeatUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/beat.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Terminated } from '../host/system.ts';
 import { refuseIfNameTaken } from './calls.ts';
-import { CONTENT_CACHE } from './content.ts';
+import { CONTENT_CACHE_FEATURE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import {
   bulkPortUnreachableError,
   linkLostError,
   noInboundBulkError,
   peerNotReadingError,
-  protocolViolation,
+  protocolViolationError,
   unsupportedError,
 } from './errors.ts';
-import { LinkGreeter, type LinkOptions } from './greeter.ts';
+import { LinkHandshakeFactory, type LinkOptions } from './greeter.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
-import { LinkModes, MODES_FEATURE } from './modes.ts';
-import { LinkReports } from './report-queue.ts';
+import { LinkModeController, MODES_FEATURE } from './modes.ts';
+import { LinkReportQueue } from './report-queue.ts';
 import { ReusableBulkLink } from './reusable-bulk-link.ts';
 import { LinkSession } from './session.ts';
 import { LinkStreams } from './streams.ts';
@@ -44,12 +44,12 @@ const TICK_US = 1_000_000;
  * How often the number of parallel data streams is adjusted. The interval is short so that even a
  * transfer of a few seconds can gain streams.
  */
-const CLIMB_US = 200_000;
+const STREAM_TUNING_INTERVAL_US = 200_000;
 /**
  * How long after the handshake the link may have no data stream before a problem is reported.
  * Streams normally connect within a few round trips.
  */
-const STREAMS_WITHIN_US = 2_000_000;
+const FIRST_STREAM_TIMEOUT_US = 2_000_000;
 /**
  * The most received messages that may wait for delivery to the node actor. If more arrive, the
  * connection is closed.
@@ -59,41 +59,41 @@ const MAX_WAITING_REPORTS = 1024;
 export class Link {
   readonly #options: LinkOptions;
   readonly #peer: string;
-  readonly #dials: boolean;
+  readonly #isDialler: boolean;
   readonly #dialler: LinkDialler;
-  readonly #reports: LinkReports;
-  readonly #modes: LinkModes;
-  readonly #greeter: LinkGreeter;
+  readonly #reportQueue: LinkReportQueue;
+  readonly #modes: LinkModeController;
+  readonly #handshakeFactory: LinkHandshakeFactory;
   readonly #bulk: ReusableBulkLink;
   #session: LinkSession | null = null;
-  #sessions = 0;
+  #lastSessionNumber = 0;
 
   constructor(options: LinkOptions) {
     const { links, peer } = options;
     this.#options = options;
     this.#peer = peer.id;
-    this.#dials = links.nodeId < peer.id;
+    this.#isDialler = links.nodeId < peer.id;
     this.#dialler = new LinkDialler(links, peer);
-    this.#reports = new LinkReports(links.report, peer.id);
-    this.#modes = new LinkModes({
+    this.#reportQueue = new LinkReportQueue(links.report, peer.id);
+    this.#modes = new LinkModeController({
       links,
       peer: peer.id,
-      dials: this.#dials,
+      isDialler: this.#isDialler,
       send: (envelope, context) => {
         if (this.#session !== null) this.#send(this.#session, envelope, context);
       },
       report: (status, context) => {
-        this.#reports.tell({ type: 'linkMode', peer: peer.id, status }, context);
+        this.#reportQueue.tell({ type: 'linkMode', peer: peer.id, status }, context);
       },
       onBroken: (error, context) => this.#fail(error, context),
     });
-    this.#greeter = new LinkGreeter(options);
+    this.#handshakeFactory = new LinkHandshakeFactory(options);
     this.#bulk = new ReusableBulkLink(links, peer.id, this.#modes);
   }
 
   start(context: LinkContext): void {
     context.setTimer('tick', context.nowUs() + TICK_US, { type: 'tick' });
-    if (this.#dials) this.#dial(context);
+    if (this.#isDialler) this.#dial(context);
   }
 
   close(): void {
@@ -110,7 +110,7 @@ export class Link {
         return this.#send(this.#session, message.envelope, context);
       case 'probe':
         if (this.#session?.isUp !== true) return;
-        this.#session.probes.push(message.onPeerResponse);
+        this.#session.livenessCallbacks.push(message.onPeerResponse);
         if (!this.#session.ping(context.nowUs()))
           this.#fail(peerNotReadingError(this.#peer), context);
         return;
@@ -163,7 +163,7 @@ export class Link {
       case 'climb':
         return this.#climb(context);
       case 'flush':
-        return this.#reports.flush(context);
+        return this.#reportQueue.flush(context);
     }
   }
 
@@ -188,12 +188,12 @@ export class Link {
     if (this.#session !== null) return;
     // Delay the dial while earlier messages from this link still wait for the node actor, because a
     // new connection would only add to that backlog.
-    if (this.#reports.waiting > 0) this.#dialler.scheduleDial(context);
+    if (this.#reportQueue.waiting > 0) this.#dialler.scheduleDial(context);
     else this.#dialler.dial(context);
   }
 
   #accept(channel: ControlChannel, context: LinkContext): void {
-    if (this.#dials || this.#reports.waiting > 0) {
+    if (this.#isDialler || this.#reportQueue.waiting > 0) {
       channel.close();
       return;
     }
@@ -204,9 +204,13 @@ export class Link {
   }
 
   #open(channel: ControlChannel, context: LinkContext): void {
-    this.#sessions += 1;
-    const handshake = this.#greeter.newHandshake();
-    const session = new LinkSession(this.#sessions, { channel, handshake }, context.nowUs());
+    this.#lastSessionNumber += 1;
+    const handshake = this.#handshakeFactory.newHandshake();
+    const session = new LinkSession(
+      this.#lastSessionNumber,
+      { channel, handshake },
+      context.nowUs(),
+    );
     this.#session = session;
     const { number } = session;
     const tell = context.listener<ControlEvent>((event) => {
@@ -234,7 +238,7 @@ export class Link {
 
   /** Ends an established session with a peer that has turned out not to belong to this cluster. */
   #endSessionIfRefused(session: LinkSession, context: LinkContext): boolean {
-    const error = this.#greeter.objection();
+    const error = this.#handshakeFactory.objection();
     if (error !== null) this.#performHandshakeEffects(session, refusalEffects(error), context);
     return error !== null;
   }
@@ -242,21 +246,21 @@ export class Link {
   #establish(session: LinkSession, agreement: LinkAgreement, context: LinkContext): void {
     const { links, peer } = this.#options;
     const bulk = this.#bulk.forSession(session.channel, agreement);
-    if (agreement.features.includes(CONTENT_CACHE)) bulk.shareContent();
+    if (agreement.features.includes(CONTENT_CACHE_FEATURE)) bulk.shareContent();
     const key = { hmac: hmacSha256, secret: session.channel.secret };
     const { number } = session;
     const shared = { links, peer, session: number, settings: this.#modes.settings };
     const streams = new LinkStreams(
-      { ...shared, key, bulk, agreement, dials: this.#dials },
+      { ...shared, key, bulk, agreement, isDialler: this.#isDialler },
       context.nowUs(),
     );
     session.established = { agreement, bulk, streams };
     streams.start(context);
-    this.#climbLater(context, CLIMB_US);
-    this.#scheduleStreamCheck(context.nowUs() + STREAMS_WITHIN_US, session, context);
+    this.#climbLater(context, STREAM_TUNING_INTERVAL_US);
+    this.#scheduleStreamCheck(context.nowUs() + FIRST_STREAM_TIMEOUT_US, session, context);
     if (!agreement.features.includes(MODES_FEATURE)) return;
     const takePingUs = (): number | null => session.takePingUs();
-    this.#modes.begin({ bulk, streams, takePingUs }, context);
+    this.#modes.begin({ bulk, streams, takeRttSampleUs: takePingUs }, context);
   }
 
   #onJoin(join: StreamJoin, context: LinkContext): void {
@@ -281,15 +285,23 @@ export class Link {
    */
   #checkStreams(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
-    this.#scheduleStreamCheck(nextBeatUs(context.nowUs(), STREAMS_WITHIN_US), session, context);
+    this.#scheduleStreamCheck(
+      nextAlignedTickUs(context.nowUs(), FIRST_STREAM_TIMEOUT_US),
+      session,
+      context,
+    );
     const { agreement, bulk } = session.established;
     const error =
       bulk.counters().streams > 0
         ? null
-        : this.#dials
-          ? bulkPortUnreachableError(this.#peer, agreement.peerBulk.port, session.streamError)
+        : this.#isDialler
+          ? bulkPortUnreachableError(
+              this.#peer,
+              agreement.peerBulkAddress.port,
+              session.streamError,
+            )
           : noInboundBulkError(this.#peer, this.#options.bulkPort);
-    this.#reports.reportStreamProblem(error, context);
+    this.#reportQueue.reportStreamProblem(error, context);
   }
 
   #markLinkUp(session: LinkSession, context: LinkContext): void {
@@ -297,14 +309,14 @@ export class Link {
     const { agreement, bulk } = session.established;
     session.isUp = true;
     this.#dialler.resetBackoff();
-    this.#reports.forgetProblems();
-    this.#greeter.connected(agreement);
+    this.#reportQueue.forgetProblems();
+    this.#handshakeFactory.connected(agreement);
     const { peerRestarted, features } = agreement;
     const up = { peer: this.#peer, bulk, link: context.self, peerRestarted, features };
-    this.#reports.tell({ type: 'linkUp', ...up }, context);
-    const early = session.early;
-    session.early = [];
-    for (const envelope of early) this.#reportEnvelope(session, envelope, context);
+    this.#reportQueue.tell({ type: 'linkUp', ...up }, context);
+    const earlyEnvelopes = session.earlyEnvelopes;
+    session.earlyEnvelopes = [];
+    for (const envelope of earlyEnvelopes) this.#reportEnvelope(session, envelope, context);
   }
 
   // ---- handling messages on the control channel -------------------------------------------------
@@ -319,11 +331,12 @@ export class Link {
       );
     }
     session.lastContactUs = context.nowUs();
-    for (const onPeerResponse of session.probes.splice(0)) context.effect(onPeerResponse);
+    for (const onPeerResponse of session.livenessCallbacks.splice(0))
+      context.effect(onPeerResponse);
     const envelope = session.decode(event.frame);
     if (envelope !== null) return this.#onEnvelope(session, envelope, context);
     const message = `${this.#peer} sent a malformed message`;
-    this.#fail(protocolViolation(message), context);
+    this.#fail(protocolViolationError(message), context);
   }
 
   #onEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
@@ -345,7 +358,7 @@ export class Link {
     } else if (session.established === null) {
       if (refuseIfNameTaken(envelope.linkCall, session.channel, this.#options.links)) return;
       const message = `${this.#peer} sent a message before the handshake`;
-      this.#fail(protocolViolation(message), context);
+      this.#fail(protocolViolationError(message), context);
     } else {
       this.#reportEnvelope(session, envelope, context);
     }
@@ -353,16 +366,16 @@ export class Link {
 
   #reportEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
     if (this.#endSessionIfRefused(session, context)) return;
-    const waiting = session.isUp ? this.#reports.waiting : session.early.length;
-    if (waiting >= MAX_WAITING_REPORTS) {
+    const backlogCount = session.isUp ? this.#reportQueue.waiting : session.earlyEnvelopes.length;
+    if (backlogCount >= MAX_WAITING_REPORTS) {
       this.#fail(
         linkLostError(this.#peer, 'this host is too busy to process its messages'),
         context,
       );
     } else if (!session.isUp) {
-      session.early.push(envelope);
+      session.earlyEnvelopes.push(envelope);
     } else {
-      this.#reports.tell({ type: 'envelope', peer: this.#peer, envelope }, context);
+      this.#reportQueue.tell({ type: 'envelope', peer: this.#peer, envelope }, context);
     }
   }
 
@@ -372,13 +385,13 @@ export class Link {
 
   #tick(context: LinkContext): void {
     const nowUs = context.nowUs();
-    context.setTimer('tick', nextBeatUs(nowUs, TICK_US), { type: 'tick' });
+    context.setTimer('tick', nextAlignedTickUs(nowUs, TICK_US), { type: 'tick' });
     const session = this.#session;
     if (session === null) return;
-    const { silenceMs } = this.#modes.settings;
-    if (nowUs - session.lastContactUs >= silenceMs * 1000) {
+    const { silenceTimeoutMs } = this.#modes.settings;
+    if (nowUs - session.lastContactUs >= silenceTimeoutMs * 1000) {
       return this.#fail(
-        linkLostError(this.#peer, `nothing was received for ${silenceMs / 1e3} s`),
+        linkLostError(this.#peer, `nothing was received for ${silenceTimeoutMs / 1e3} s`),
         context,
       );
     }
@@ -392,14 +405,14 @@ export class Link {
     const streams = session?.established?.streams;
     if (session === null || streams === undefined) return;
     const laneRequests = streams.climb(context);
-    this.#climbLater(context, streams.isIdle ? TICK_US : CLIMB_US);
+    this.#climbLater(context, streams.isIdle ? TICK_US : STREAM_TUNING_INTERVAL_US);
     for (const laneRequest of laneRequests) {
       this.#send(session, { from: 'link', to: 'link', linkLaneWish: laneRequest }, context);
     }
   }
 
   #climbLater(context: LinkContext, periodUs: number): void {
-    context.setTimer('climb', nextBeatUs(context.nowUs(), periodUs), { type: 'climb' });
+    context.setTimer('climb', nextAlignedTickUs(context.nowUs(), periodUs), { type: 'climb' });
   }
 
   // ---- ending a session -------------------------------------------------------------------------
@@ -410,7 +423,7 @@ export class Link {
     this.#session = null;
     this.#modes.end(context);
     session?.close(context);
-    this.#reports.down(error, session?.isUp === true, context);
-    if (this.#dials) this.#dialler.scheduleDial(context);
+    this.#reportQueue.down(error, session?.isUp === true, context);
+    if (this.#isDialler) this.#dialler.scheduleDial(context);
   }
 }

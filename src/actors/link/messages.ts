@@ -2,7 +2,7 @@
 import type { ControlChannel, ControlEvent } from '../../ports/transport.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext, Terminated } from '../host/system.ts';
-import type { BulkInbox } from './bulk-inbox.ts';
+import type { StreamEventRelay } from './bulk-inbox.ts';
 import type { LinkCommand } from './reports.ts';
 
 export type LinkMessage =
@@ -36,7 +36,7 @@ export type LinkMessage =
 /** If the link's mailbox is full, the transport closes the stream and the peer dials again. */
 export interface StreamJoin {
   readonly type: 'join';
-  readonly inbox: BulkInbox;
+  readonly inbox: StreamEventRelay;
   readonly message: Uint8Array;
   readonly challenge: Uint8Array;
 }

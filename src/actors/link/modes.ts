@@ -5,25 +5,25 @@ import type { LinkModeChange } from '../../api.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { ChunkTuner } from '../../protocols/link/chunk-tuner.ts';
-import type { LinkLimit } from '../../protocols/link/encoding.ts';
-import { MODE_THRESHOLDS, ModeClassifier } from '../../protocols/link/mode-classifier.ts';
+import type { LinkBandwidthLimit } from '../../protocols/link/encoding.ts';
+import { DEFAULT_MODE_THRESHOLDS, ModeClassifier } from '../../protocols/link/mode-classifier.ts';
 import {
-  MODE_LIMITS,
+  DEFAULT_MODE_CHANGE_LIMITS,
   ModeGovernor,
   type ModePolicy,
   type ModeView,
 } from '../../protocols/link/mode-governor.ts';
 import { PathMeter, type PathSample } from '../../protocols/link/mode-path.ts';
-import { type LinkSettings, settingsOf } from '../../protocols/link/mode-settings.ts';
+import { type LinkSettings, resolveLinkSettings } from '../../protocols/link/mode-settings.ts';
 import {
   type ModeStep,
   ModeSwitch,
   type ModeSwitchEffect,
   type ModeSwitchInput,
 } from '../../protocols/link/mode-switch.ts';
-import { nextBeatUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/beat.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { LinkCodec } from './link-codec.ts';
+import { LinkCodecSelector } from './link-codec.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkModeStatus } from './reports.ts';
 import type { LinksOptions } from './spawn.ts';
@@ -36,7 +36,7 @@ export interface LinkModesOptions {
   readonly links: LinksOptions;
   readonly peer: string;
   /** Whether this host dials. The dialling side decides mode changes. */
-  readonly dials: boolean;
+  readonly isDialler: boolean;
   readonly send: (envelope: dwcp.IEnvelope, context: LinkContext) => void;
   readonly report: (status: LinkModeStatus, context: LinkContext) => void;
   /** The link must be closed and reconnected. */
@@ -46,62 +46,62 @@ export interface LinkModesOptions {
 interface ActiveTransport {
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
-  readonly takePingUs: () => number | null;
+  readonly takeRttSampleUs: () => number | null;
 }
 
 /** How often a busy link is measured. Choosing its mode takes ten samples, so under 2 s. */
-const BUSY_SAMPLE_US = 150_000;
-const IDLE_SAMPLE_US = 1_000_000;
-const TIMEOUT_US = 10_000_000;
+const BUSY_SAMPLE_INTERVAL_US = 150_000;
+const IDLE_SAMPLE_INTERVAL_US = 1_000_000;
+const MODE_SWITCH_TIMEOUT_US = 10_000_000;
 /** How often, and for how long, to check that all streams have adopted a new link mode. */
-const POLL_INTERVAL_US = 20_000;
-const POLL_TIMEOUT_US = 10_000_000;
+const ADOPTION_POLL_INTERVAL_US = 20_000;
+const ADOPTION_POLL_TIMEOUT_US = 10_000_000;
 /** Report how long a mode change stalled the data after this delay, even if streams are idle. */
 const STALL_REPORT_DELAY_US = 1_000_000;
-const ASSUMED_MODE: LinkMode = 'datacenter';
+const INITIAL_AUTO_MODE: LinkMode = 'datacenter';
 
-export class LinkModes {
-  readonly codec: LinkCodec;
+export class LinkModeController {
+  readonly codec: LinkCodecSelector;
   readonly #options: LinkModesOptions;
   readonly #classifier: ModeClassifier;
   readonly #meter = new PathMeter();
   readonly #governor: ModeGovernor;
-  readonly #switch: ModeSwitch;
+  readonly #modeSwitch: ModeSwitch;
   #policy: ModePolicy;
   #settings: LinkSettings;
-  #chunks: ChunkTuner;
+  #chunkTuner: ChunkTuner;
   #activeTransport: ActiveTransport | null = null;
-  #peer: ModeView | null = null;
+  #peerModeView: ModeView | null = null;
   #lastPublishedView: string | null = null;
   #limitBytesPerSec = 0;
-  #decidedUs = 0;
-  #detectedMs: number | null = null;
-  #change: LinkModeChange | null = null;
-  #inForceUs = 0;
+  #changeDecidedAtUs = 0;
+  #detectionDelayMs: number | null = null;
+  #lastModeChange: LinkModeChange | null = null;
+  #modeAppliedAtUs = 0;
   #isStallReported = false;
-  #isPollingDone = true;
-  #changes = 0;
+  #isAdoptionPollDone = true;
+  #modeChangeCount = 0;
 
   constructor(options: LinkModesOptions) {
     const { links } = options;
     this.#options = options;
     this.#policy = links.mode;
-    const mode = links.mode === 'auto' ? ASSUMED_MODE : links.mode;
-    this.#classifier = new ModeClassifier(links.modeRules ?? MODE_THRESHOLDS);
-    this.#governor = new ModeGovernor(mode, links.modeRules ?? MODE_LIMITS);
-    this.#switch = new ModeSwitch(mode, TIMEOUT_US);
-    this.codec = new LinkCodec(links, options.peer, mode);
-    this.#settings = settingsOf(mode, links);
-    this.#chunks = new ChunkTuner(this.#settings.chunk);
+    const mode = links.mode === 'auto' ? INITIAL_AUTO_MODE : links.mode;
+    this.#classifier = new ModeClassifier(links.modeRules ?? DEFAULT_MODE_THRESHOLDS);
+    this.#governor = new ModeGovernor(mode, links.modeRules ?? DEFAULT_MODE_CHANGE_LIMITS);
+    this.#modeSwitch = new ModeSwitch(mode, MODE_SWITCH_TIMEOUT_US);
+    this.codec = new LinkCodecSelector(links, options.peer, mode);
+    this.#settings = resolveLinkSettings(mode, links);
+    this.#chunkTuner = new ChunkTuner(this.#settings.chunk);
   }
 
   get settings(): LinkSettings {
     return this.#settings;
   }
 
-  setLimit(limit: LinkLimit): void {
+  setLimit(limit: LinkBandwidthLimit): void {
     this.#limitBytesPerSec = limit.bytesPerSec;
-    this.codec.set({ limitBytesPerSec: limit.operatorsBytesPerSec ?? 0 });
+    this.codec.set({ limitBytesPerSec: limit.configuredBytesPerSec ?? 0 });
   }
 
   /** Applies the current mode's settings to a new bulk link. */
@@ -113,21 +113,24 @@ export class LinkModes {
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */
   begin(activeTransport: ActiveTransport, context: LinkContext): void {
     this.#activeTransport = activeTransport;
-    this.#peer = null;
+    this.#peerModeView = null;
     this.#lastPublishedView = null;
     this.#meter.reset();
     this.#classifier.forget();
-    if (!this.#options.dials) this.#publishView(context);
-    context.setTimer('mode', context.nowUs() + BUSY_SAMPLE_US, { type: 'mode', what: 'sample' });
+    if (!this.#options.isDialler) this.#publishView(context);
+    context.setTimer('mode', context.nowUs() + BUSY_SAMPLE_INTERVAL_US, {
+      type: 'mode',
+      what: 'sample',
+    });
   }
 
   end(context: LinkContext): void {
     this.#activeTransport = null;
-    this.#peer = null;
+    this.#peerModeView = null;
     context.cancelTimer('mode');
     context.cancelTimer('mode-late');
     context.cancelTimer('mode-look');
-    this.#isPollingDone = true;
+    this.#isAdoptionPollDone = true;
     this.codec.sessionEnded();
     this.#run({ type: 'linkLost', nowUs: context.nowUs() }, context);
   }
@@ -135,11 +138,11 @@ export class LinkModes {
   setPolicy(policy: ModePolicy, context: LinkContext): void {
     if (policy === this.#policy) return;
     this.#policy = policy;
-    this.codec.set({ isPinned: policy !== 'auto' });
+    this.codec.set({ isModePinned: policy !== 'auto' });
     this.#governor.onOperatorRequest();
     this.#report(context);
     if (this.#activeTransport === null) return;
-    if (this.#options.dials) this.#considerModeChange(context);
+    if (this.#options.isDialler) this.#considerModeChange(context);
     else this.#publishView(context);
   }
 
@@ -154,21 +157,21 @@ export class LinkModes {
   receiveEnvelope(envelope: dwcp.IEnvelope, context: LinkContext): boolean {
     const { linkModeView, linkModeSwitch, linkModeAnswer } = envelope;
     const nowUs = context.nowUs();
-    const { dials } = this.#options;
+    const { isDialler } = this.#options;
     if (linkModeView) {
-      if (dials) this.#onPeerView(linkModeView, context);
+      if (isDialler) this.#onPeerView(linkModeView, context);
     } else if (linkModeSwitch) {
       const to = parseLinkMode(linkModeSwitch.mode);
       const attempt = linkModeSwitch.attempt ?? 0;
       const reason = linkModeSwitch.reason ?? '';
-      if (dials || to === null) return true;
-      this.#decidedUs = nowUs;
-      this.#detectedMs = null;
+      if (isDialler || to === null) return true;
+      this.#changeDecidedAtUs = nowUs;
+      this.#detectionDelayMs = null;
       this.#run({ type: 'told', nowUs, attempt, to, reason }, context);
     } else if (linkModeAnswer) {
       const attempt = linkModeAnswer.attempt ?? 0;
       const error = linkModeAnswer.error || null;
-      if (dials) this.#run({ type: 'answered', nowUs, attempt, error }, context);
+      if (isDialler) this.#run({ type: 'answered', nowUs, attempt, error }, context);
     } else {
       return false;
     }
@@ -177,35 +180,43 @@ export class LinkModes {
 
   // ---- measuring the network path ---------------------------------------------------------------
 
-  #sample({ bulk, takePingUs }: ActiveTransport, context: LinkContext): void {
+  #sample({ bulk, takeRttSampleUs }: ActiveTransport, context: LinkContext): void {
     const nowUs = context.nowUs();
     const facts = bulk.pathFacts();
     const limitBytesPerSec = this.#limitBytesPerSec;
-    const sample = this.#meter.sample({ nowUs, facts, pingUs: takePingUs(), limitBytesPerSec });
+    const sample = this.#meter.sample({
+      nowUs,
+      facts,
+      pingRttUs: takeRttSampleUs(),
+      limitBytesPerSec,
+    });
     // On a slow path, even busy streams may go a whole interval without an acknowledgement.
     const isIdle =
-      sample !== null && sample.bytesPerSec.least === null && sample.lossShare === null;
-    const nextUs = isIdle ? nextBeatUs(nowUs, IDLE_SAMPLE_US) : nowUs + BUSY_SAMPLE_US;
+      sample !== null && sample.bytesPerSec.lowerBound === null && sample.lossShare === null;
+    const nextUs = isIdle
+      ? nextAlignedTickUs(nowUs, IDLE_SAMPLE_INTERVAL_US)
+      : nowUs + BUSY_SAMPLE_INTERVAL_US;
     context.setTimer('mode', nextUs, { type: 'mode', what: 'sample' });
     if (sample === null) return;
     this.#classifier.add(sample);
     this.#tuneChunks(bulk, sample);
     this.codec.onSample(sample, context);
-    if (this.#options.dials) this.#considerModeChange(context);
+    if (this.#options.isDialler) this.#considerModeChange(context);
     else this.#publishView(context);
   }
 
   /** Adjusts the chunk size, if the network is the bottleneck and no mode change is pending. */
   #tuneChunks(bulk: BulkLink, { atUs, bytesPerSec, lossShare }: PathSample): void {
-    if (bytesPerSec.most === null || !this.#isPollingDone) return;
+    if (bytesPerSec.upperBound === null || !this.#isAdoptionPollDone) return;
     const { streams } = bulk.counters();
     if (streams === 0) return;
-    const pathFacts = { bytesPerSec: bytesPerSec.most, lossShare, streams };
-    if (this.#chunks.step({ nowUs: atUs, ...pathFacts }) !== null) this.#tune(bulk, this.#settings);
+    const pathFacts = { bytesPerSec: bytesPerSec.upperBound, lossShare, streams };
+    if (this.#chunkTuner.step({ nowUs: atUs, ...pathFacts }) !== null)
+      this.#tune(bulk, this.#settings);
   }
 
   #view(): ModeView {
-    return { policy: this.#policy, verdict: this.#classifier.verdict(this.#switch.mode) };
+    return { policy: this.#policy, verdict: this.#classifier.verdict(this.#modeSwitch.mode) };
   }
 
   #publishView(context: LinkContext): void {
@@ -218,25 +229,25 @@ export class LinkModes {
   }
 
   #onPeerView(wire: dwcp.ILinkModeView, context: LinkContext): void {
-    const isFirst = this.#peer === null;
+    const isFirst = this.#peerModeView === null;
     const mode = parseLinkMode(wire.verdict);
     const sinceUs = context.nowUs();
-    this.#peer = {
+    this.#peerModeView = {
       policy: parseLinkMode(wire.policy) ?? 'auto',
       verdict: mode === null ? null : { mode, reason: wire.reason ?? '', sinceUs },
     };
     if (!this.#considerModeChange(context) && isFirst)
-      this.#perform([this.#switch.resendMode()], context);
+      this.#perform([this.#modeSwitch.resendMode()], context);
   }
 
   #considerModeChange(context: LinkContext): boolean {
-    if (this.#peer === null || !this.#switch.isSteady) return false;
+    if (this.#peerModeView === null || !this.#modeSwitch.isSteady) return false;
     const nowUs = context.nowUs();
-    const decision = this.#governor.decide(nowUs, this.#view(), this.#peer);
+    const decision = this.#governor.decide(nowUs, this.#view(), this.#peerModeView);
     if (decision === null) return false;
     const { to, forced, reason, sinceUs } = decision;
-    this.#decidedUs = nowUs;
-    this.#detectedMs = sinceUs === null ? null : (nowUs - sinceUs) / 1000;
+    this.#changeDecidedAtUs = nowUs;
+    this.#detectionDelayMs = sinceUs === null ? null : (nowUs - sinceUs) / 1000;
     this.#run({ type: 'begin', nowUs, to, forced, reason }, context);
     return true;
   }
@@ -244,7 +255,7 @@ export class LinkModes {
   // ---- changing the link's mode -----------------------------------------------------------------
 
   #run(input: ModeSwitchInput, context: LinkContext): void {
-    this.#perform(this.#switch.step(input), context);
+    this.#perform(this.#modeSwitch.step(input), context);
   }
 
   #perform(effects: readonly ModeSwitchEffect[], context: LinkContext): void {
@@ -286,15 +297,15 @@ export class LinkModes {
   ): void {
     const nowUs = context.nowUs();
     const { type, change } = effect;
-    const before = type === 'agreed' ? this.#change : null;
-    if (before === null && type !== 'rolledBack') this.#changes += 1;
-    this.#change = {
-      number: this.#changes,
+    const before = type === 'agreed' ? this.#lastModeChange : null;
+    if (before === null && type !== 'rolledBack') this.#modeChangeCount += 1;
+    this.#lastModeChange = {
+      number: this.#modeChangeCount,
       ...change,
       outcome: type,
       problem: effect.type === 'rolledBack' ? effect.why : null,
-      detectedMs: this.#detectedMs,
-      appliedMs: before?.appliedMs ?? (nowUs - this.#decidedUs) / 1000,
+      detectedMs: this.#detectionDelayMs,
+      appliedMs: before?.appliedMs ?? (nowUs - this.#changeDecidedAtUs) / 1000,
       effectiveMs: before?.effectiveMs ?? null,
       stallMs: before?.stallMs ?? null,
     };
@@ -302,41 +313,48 @@ export class LinkModes {
       this.#governor.onModeChanged(nowUs, change.to, change.forced);
       this.#classifier.forget();
       this.#meter.reset();
-      this.#inForceUs = nowUs;
+      this.#modeAppliedAtUs = nowUs;
       this.#isStallReported = false;
-      this.#isPollingDone = false;
-      context.setTimer('mode-look', nowUs + POLL_INTERVAL_US, { type: 'mode', what: 'look' });
+      this.#isAdoptionPollDone = false;
+      context.setTimer('mode-look', nowUs + ADOPTION_POLL_INTERVAL_US, {
+        type: 'mode',
+        what: 'look',
+      });
     } else if (type === 'rolledBack') {
       this.#governor.onModeChanged(nowUs, change.from, change.forced);
       this.#governor.onChangeFailed(nowUs);
       context.cancelTimer('mode-look');
-      this.#isPollingDone = true;
+      this.#isAdoptionPollDone = true;
     }
     if (type !== 'inForce') context.cancelTimer('mode-late');
-    this.#log(this.#change, context);
+    this.#log(this.#lastModeChange, context);
     this.#report(context);
   }
 
-  /** Polls until every stream has carried a chunk under the new settings, or until `POLL_TIMEOUT_US`. */
+  /** Polls until every stream has carried a chunk under the new settings, or until `ADOPTION_POLL_TIMEOUT_US`. */
   #poll({ bulk, streams: { isIdle } }: ActiveTransport, context: LinkContext): void {
     const { streams, effectiveStreams, effectiveUs, stallUs } = bulk.tuning();
     const nowUs = context.nowUs();
-    const passedUs = nowUs - this.#inForceUs;
+    const elapsedUs = nowUs - this.#modeAppliedAtUs;
     const isEffective = streams > 0 && effectiveStreams === streams;
-    const shouldContinue = !isEffective && passedUs < POLL_TIMEOUT_US;
-    this.#isPollingDone = !shouldContinue;
+    const shouldContinue = !isEffective && elapsedUs < ADOPTION_POLL_TIMEOUT_US;
+    this.#isAdoptionPollDone = !shouldContinue;
     if (shouldContinue) {
       // Poll idle links slowly, since an overloaded host may switch the mode of all links at once.
-      context.setTimer('mode-look', nowUs + (isIdle ? IDLE_SAMPLE_US : POLL_INTERVAL_US), {
-        type: 'mode',
-        what: 'look',
-      });
+      context.setTimer(
+        'mode-look',
+        nowUs + (isIdle ? IDLE_SAMPLE_INTERVAL_US : ADOPTION_POLL_INTERVAL_US),
+        {
+          type: 'mode',
+          what: 'look',
+        },
+      );
     }
-    const isStallDue = !this.#isStallReported && passedUs >= STALL_REPORT_DELAY_US;
-    if (this.#change === null || (shouldContinue && !isStallDue)) return;
+    const isStallReportDue = !this.#isStallReported && elapsedUs >= STALL_REPORT_DELAY_US;
+    if (this.#lastModeChange === null || (shouldContinue && !isStallReportDue)) return;
     this.#isStallReported = true;
-    this.#change = {
-      ...this.#change,
+    this.#lastModeChange = {
+      ...this.#lastModeChange,
       effectiveMs: isEffective ? effectiveUs / 1000 : null,
       stallMs: stallUs > 0 ? stallUs / 1000 : null,
     };
@@ -346,10 +364,10 @@ export class LinkModes {
   #apply(step: ModeStep, mode: LinkMode, context: LinkContext): string | null {
     const { bulk, streams } = this.#activeTransport ?? {};
     if (bulk === undefined || streams === undefined) return 'the link is down';
-    const settings = settingsOf(mode, this.#options.links);
+    const settings = resolveLinkSettings(mode, this.#options.links);
     switch (step) {
       case 'transport':
-        this.#chunks = new ChunkTuner(settings.chunk);
+        this.#chunkTuner = new ChunkTuner(settings.chunk);
         return this.#tune(bulk, settings);
       case 'codecs':
         this.codec.set({ mode });
@@ -366,16 +384,16 @@ export class LinkModes {
   /** Falls back to `cubic`, which is always available, if the kernel rejects the algorithm. */
   #tune(bulk: BulkLink, settings: LinkSettings): string | null {
     const { congestionControl, unreadTimeoutMs } = settings;
-    const { chunkBytes } = this.#chunks;
+    const { chunkBytes } = this.#chunkTuner;
     const tuning = { congestionControl, chunkBytes, unreadTimeoutMs };
-    const refused = bulk.tune(tuning);
-    if (refused === null || congestionControl === 'cubic') return refused;
+    const tuningError = bulk.tune(tuning);
+    if (tuningError === null || congestionControl === 'cubic') return tuningError;
     return bulk.tune({ ...tuning, congestionControl: 'cubic' });
   }
 
   #report(context: LinkContext): void {
-    const { mode } = this.#switch;
-    this.#options.report({ mode, policy: this.#policy, change: this.#change }, context);
+    const { mode } = this.#modeSwitch;
+    this.#options.report({ mode, policy: this.#policy, change: this.#lastModeChange }, context);
   }
 
   #log(change: LinkModeChange, context: LinkContext): void {

@@ -12,10 +12,10 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
  * A transport that tracks its channels and listeners, so that it can close them all on shutdown.
  * Otherwise a channel would leak if it sat in a pending completion or in a stopped actor's mailbox.
  */
-export class OwnedControl implements ControlTransport {
+export class TrackingControlTransport implements ControlTransport {
   readonly #inner: ControlTransport;
-  readonly #open = new Set<{ close(): void }>();
-  #closed = false;
+  readonly #openResources = new Set<{ close(): void }>();
+  #isClosed = false;
 
   constructor(inner: ControlTransport) {
     this.#inner = inner;
@@ -28,26 +28,26 @@ export class OwnedControl implements ControlTransport {
     onRefused?: (refused: RefusedConnections) => void,
   ): void {
     const accept = (channel: ControlChannel): void => {
-      if (this.#closed) channel.close();
+      if (this.#isClosed) channel.close();
       else onChannel(this.#trackChannel(channel));
     };
-    const opened = (outcome: Outcome<ControlListener>): void => {
-      if (outcome.ok && this.#closed) {
+    const onListening = (outcome: Outcome<ControlListener>): void => {
+      if (outcome.ok && this.#isClosed) {
         outcome.value.close();
         done(failed(agentStoppedError()));
         return;
       }
-      if (outcome.ok) this.#open.add(outcome.value);
+      if (outcome.ok) this.#openResources.add(outcome.value);
       done(outcome);
     };
-    this.#inner.listen(address, accept, opened, onRefused);
+    this.#inner.listen(address, accept, onListening, onRefused);
   }
 
   dial(address: HostPort, expectedPeer: string | null, done: Completion<ControlChannel>): void {
     this.#inner.dial(address, expectedPeer, (outcome) => {
       if (!outcome.ok) {
         done(outcome);
-      } else if (this.#closed) {
+      } else if (this.#isClosed) {
         outcome.value.close();
         done(failed(agentStoppedError()));
       } else {
@@ -58,34 +58,34 @@ export class OwnedControl implements ControlTransport {
 
   /** Closes every open channel and listener, and any that finishes opening later. Idempotent. */
   close(): void {
-    this.#closed = true;
-    for (const resource of [...this.#open]) resource.close();
-    this.#open.clear();
+    this.#isClosed = true;
+    for (const resource of [...this.#openResources]) resource.close();
+    this.#openResources.clear();
   }
 
   #trackChannel(channel: ControlChannel): ControlChannel {
-    const owned = new OwnedChannel(channel, () => this.#open.delete(owned));
-    this.#open.add(owned);
-    return owned;
+    const tracked = new TrackedChannel(channel, () => this.#openResources.delete(tracked));
+    this.#openResources.add(tracked);
+    return tracked;
   }
 }
 
-class OwnedChannel implements ControlChannel {
+class TrackedChannel implements ControlChannel {
   readonly peer: string;
   readonly secret: Uint8Array;
   readonly #inner: ControlChannel;
-  readonly #forget: () => void;
+  readonly #untrack: () => void;
 
-  constructor(inner: ControlChannel, forget: () => void) {
+  constructor(inner: ControlChannel, untrack: () => void) {
     this.peer = inner.peer;
     this.secret = inner.secret;
     this.#inner = inner;
-    this.#forget = forget;
+    this.#untrack = untrack;
   }
 
   subscribe(listener: (event: ControlEvent) => void): void {
     this.#inner.subscribe((event) => {
-      if (event.type === 'closed') this.#forget();
+      if (event.type === 'closed') this.#untrack();
       listener(event);
     });
   }
@@ -95,7 +95,7 @@ class OwnedChannel implements ControlChannel {
   }
 
   close(): void {
-    this.#forget();
+    this.#untrack();
     this.#inner.close();
   }
 }

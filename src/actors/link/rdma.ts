@@ -19,7 +19,7 @@ export interface RdmaPlan {
   /** If true, a link that cannot use RDMA is refused. */
   readonly isRequired: boolean;
   /** The reason why this host has no RDMA, or null. */
-  readonly absent: string | null;
+  readonly unavailableReason: string | null;
 }
 
 interface TransportOptions {
@@ -33,43 +33,49 @@ interface TransportOptions {
  */
 export function rdmaPlan(
   { transport = 'auto', requireTransport = false }: TransportOptions,
-  absent: () => string | null,
+  whyUnavailable: () => string | null,
 ): RdmaPlan | null {
   if (transport === 'tcp') return null;
   const plan = {
     transport,
     isRequired: transport === 'rdma' && requireTransport,
-    absent: absent(),
+    unavailableReason: whyUnavailable(),
   };
-  if (plan.absent === null || !plan.isRequired) return plan;
+  if (plan.unavailableReason === null || !plan.isRequired) return plan;
   throw new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
-    `link.transport is rdma and link.requireTransport is set, but ${plan.absent}`,
+    `link.transport is rdma and link.requireTransport is set, but ${plan.unavailableReason}`,
     { hint: 'Run "dwcp doctor", or set link.requireTransport to false to fall back to TCP.' },
   );
 }
 
 /** The RDMA features that this host advertises in the link handshake. */
 export function rdmaFeatures(plan: RdmaPlan | null): readonly string[] {
-  return plan !== null && plan.absent === null ? [RDMA_FEATURE, RDMA_ZERO_COPY_FEATURE] : [];
+  return plan !== null && plan.unavailableReason === null
+    ? [RDMA_FEATURE, RDMA_ZERO_COPY_FEATURE]
+    : [];
 }
 
-export function rdmaRequired(plan: RdmaPlan | null): readonly string[] {
+export function requiredRdmaFeatures(plan: RdmaPlan | null): readonly string[] {
   return plan?.isRequired === true ? [RDMA_FEATURE] : [];
 }
 
-/** The handshake's outcome for RDMA. `why` is empty unless RDMA was requested and is unavailable. */
+/** The handshake's outcome for RDMA. `fallbackReason` is empty unless RDMA was requested and is unavailable. */
 export function agreedRdma(
   plan: RdmaPlan | null,
   peer: string,
   { features }: LinkAgreement,
-): { readonly policy: RdmaPolicy; readonly why: string; readonly isZeroCopy: boolean } {
+): { readonly policy: RdmaPolicy; readonly fallbackReason: string; readonly isZeroCopy: boolean } {
   if (plan !== null && features.includes(RDMA_FEATURE)) {
     const isZeroCopy = features.includes(RDMA_ZERO_COPY_FEATURE);
-    return { policy: plan.isRequired ? 'require' : 'prefer', why: '', isZeroCopy };
+    return { policy: plan.isRequired ? 'require' : 'prefer', fallbackReason: '', isZeroCopy };
   }
-  if (plan?.transport !== 'rdma') return { policy: 'off', why: '', isZeroCopy: false };
-  return { policy: 'off', why: plan.absent ?? `${peer} offers no RDMA`, isZeroCopy: false };
+  if (plan?.transport !== 'rdma') return { policy: 'off', fallbackReason: '', isZeroCopy: false };
+  return {
+    policy: 'off',
+    fallbackReason: plan.unavailableReason ?? `${peer} offers no RDMA`,
+    isZeroCopy: false,
+  };
 }
 
 /** A link's transport, and the reason for any fallback. */

@@ -5,27 +5,27 @@ import type { ActorRef } from '../host/system.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkReport } from './reports.ts';
 
-const FLUSH_US = 10_000;
+const FLUSH_RETRY_US = 10_000;
 
-export class LinkReports {
-  readonly #node: ActorRef<LinkReport>;
-  readonly #waiting: LinkReport[] = [];
+export class LinkReportQueue {
+  readonly #nodeActor: ActorRef<LinkReport>;
+  readonly #queuedReports: LinkReport[] = [];
   readonly #peer: string;
-  #reportedFailure: string | null = null;
+  #lastFailureCode: string | null = null;
   #reportedStreamProblem: string | null = null;
 
   constructor(node: ActorRef<LinkReport>, peer: string) {
-    this.#node = node;
+    this.#nodeActor = node;
     this.#peer = peer;
   }
 
   /** The number of undelivered reports. The caller must bound it. */
   get waiting(): number {
-    return this.#waiting.length;
+    return this.#queuedReports.length;
   }
 
   tell(report: LinkReport, context: LinkContext): void {
-    this.#waiting.push(report);
+    this.#queuedReports.push(report);
     this.flush(context);
   }
 
@@ -45,28 +45,28 @@ export class LinkReports {
    */
   down(error: DwcpError, wasUp: boolean, context: LinkContext): void {
     this.#reportedStreamProblem = null;
-    if (!wasUp && this.#reportedFailure === error.code) return;
-    const isIdentity = error.code === 'ERR_DWCP_IDENTITY';
+    if (!wasUp && this.#lastFailureCode === error.code) return;
+    const isIdentityError = error.code === 'ERR_DWCP_IDENTITY';
     // If a working link was closed because the peer's certificate became invalid, do not suppress
     // the next identity error. That error shows whether the peer has got a new certificate.
-    this.#reportedFailure = wasUp && isIdentity ? null : error.code;
-    const isRefusal = !wasUp && isIdentity;
+    this.#lastFailureCode = wasUp && isIdentityError ? null : error.code;
+    const isRefusal = !wasUp && isIdentityError;
     this.tell({ type: 'linkDown', peer: this.#peer, error, isRefusal }, context);
   }
 
   /** Called when the link comes up, so that an earlier problem is reported again if it returns. */
   forgetProblems(): void {
-    this.#reportedFailure = null;
+    this.#lastFailureCode = null;
     this.#reportedStreamProblem = null;
   }
 
   flush(context: LinkContext): void {
-    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-      if (this.#node.tell(next) === 'full') {
-        context.setTimer('flush', context.nowUs() + FLUSH_US, { type: 'flush' });
+    for (let next = this.#queuedReports[0]; next !== undefined; next = this.#queuedReports[0]) {
+      if (this.#nodeActor.tell(next) === 'full') {
+        context.setTimer('flush', context.nowUs() + FLUSH_RETRY_US, { type: 'flush' });
         return;
       }
-      this.#waiting.shift();
+      this.#queuedReports.shift();
     }
   }
 }

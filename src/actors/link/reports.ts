@@ -5,7 +5,7 @@
 import type { dwcp } from '#wire';
 import type { LinkMode, LinkModeChange } from '../../api.ts';
 import type { BulkLink } from '../../ports/transport.ts';
-import type { LinkLimit } from '../../protocols/link/encoding.ts';
+import type { LinkBandwidthLimit } from '../../protocols/link/encoding.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 
@@ -41,7 +41,7 @@ export type LinkReport =
  */
 export type LinkCommand =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
-  | ({ readonly type: 'setMaxBandwidth' } & LinkLimit)
+  | ({ readonly type: 'setMaxBandwidth' } & LinkBandwidthLimit)
   /**
    * Pings the peer. `onPeerResponse` runs when the next frame arrives, or never if the link drops first.
    */

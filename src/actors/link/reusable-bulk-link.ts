@@ -4,10 +4,10 @@
  */
 
 import type { BulkKeys, BulkLink, ControlChannel } from '../../ports/transport.ts';
-import { equalBytes, type LinkAgreement } from '../../protocols/link/handshake.ts';
-import { wipe } from '../../protocols/link/link-keys.ts';
+import { equalBytesConstantTime, type LinkAgreement } from '../../protocols/link/handshake.ts';
+import { wipeSecrets } from '../../protocols/link/link-keys.ts';
 import { sessionKeys } from './encryption.ts';
-import type { LinkModes } from './modes.ts';
+import type { LinkModeController } from './modes.ts';
 import { agreedRdma } from './rdma.ts';
 import type { LinksOptions } from './spawn.ts';
 
@@ -15,26 +15,26 @@ import type { LinksOptions } from './spawn.ts';
 export const TCP_ZERO_COPY_FEATURE = 'tcp-direct';
 
 export class ReusableBulkLink {
-  readonly #links: LinksOptions;
+  readonly #linksOptions: LinksOptions;
   readonly #peer: string;
-  readonly #modes: LinkModes;
+  readonly #modes: LinkModeController;
   #current: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
   #maxBandwidth = 0;
 
-  constructor(links: LinksOptions, peer: string, modes: LinkModes) {
-    this.#links = links;
+  constructor(links: LinksOptions, peer: string, modes: LinkModeController) {
+    this.#linksOptions = links;
     this.#peer = peer;
     this.#modes = modes;
   }
 
   /** Returns the bulk link for a new session, with that session's keys. */
   forSession({ secret }: ControlChannel, agreement: LinkAgreement): BulkLink {
-    const { nodeId, rdma = null } = this.#links;
+    const { nodeId, rdma = null } = this.#linksOptions;
     const keys = sessionKeys({ nodeId, peer: this.#peer, secret }, agreement);
     const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement);
-    if (keys !== null) wipe(keys);
-    const { policy, why, isZeroCopy } = agreedRdma(rdma, this.#peer, agreement);
-    bulk.setRdma(policy, why, isZeroCopy);
+    if (keys !== null) wipeSecrets(keys);
+    const { policy, fallbackReason, isZeroCopy } = agreedRdma(rdma, this.#peer, agreement);
+    bulk.setRdma(policy, fallbackReason, isZeroCopy);
     return bulk;
   }
 
@@ -50,13 +50,14 @@ export class ReusableBulkLink {
 
   #reuse(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink | null {
     const current = this.#current;
-    if (current === null || !equalBytes(current.peerIncarnation, peerIncarnation)) return null;
+    if (current === null || !equalBytesConstantTime(current.peerIncarnation, peerIncarnation))
+      return null;
     return current.bulk.setKeys(keys) ? current.bulk : null;
   }
 
   #open(keys: BulkKeys | null, { peerIncarnation, features }: LinkAgreement): BulkLink {
     this.#current?.bulk.close();
-    const { windowBytes, bulk: transport } = this.#links;
+    const { windowBytes, bulk: transport } = this.#linksOptions;
     const { startBytes: chunkBytes } = this.#modes.settings.chunk;
     const isTcpZeroCopy = features.includes(TCP_ZERO_COPY_FEATURE);
     const peer = this.#peer;

@@ -13,8 +13,8 @@ export interface EstablishedSession {
   readonly streams: LinkStreams;
 }
 
-const EAGER_PINGS = 15;
-const IDLE_PING_GAP_US = 1_500_000;
+const INITIAL_FAST_PING_COUNT = 15;
+const IDLE_PING_INTERVAL_US = 1_500_000;
 
 export class LinkSession {
   readonly number: number;
@@ -28,16 +28,16 @@ export class LinkSession {
   /**
    * Messages that the peer sent before our first bulk stream connected. They are delivered then.
    */
-  early: dwcp.IEnvelope[] = [];
+  earlyEnvelopes: dwcp.IEnvelope[] = [];
   lastContactUs: number;
   /**
    * Callbacks of pending liveness checks. Each is called once, when the peer's next frame arrives.
    */
-  readonly probes: (() => void)[] = [];
+  readonly livenessCallbacks: (() => void)[] = [];
   rttUs: number | null = null;
   #unreadRttUs: number | null = null;
-  #pingedUs = 0;
-  #pings = 0;
+  #lastPingAtUs = 0;
+  #sentPingCount = 0;
 
   constructor(
     number: number,
@@ -62,26 +62,27 @@ export class LinkSession {
    * except at the start, when round-trip samples are needed to choose the link's tuning.
    */
   isPingDue(nowUs: number): boolean {
-    const rests = this.#pings >= EAGER_PINGS && this.established?.streams.isIdle === true;
-    return !rests || nowUs - this.#pingedUs >= IDLE_PING_GAP_US;
+    const mayPingSlowly =
+      this.#sentPingCount >= INITIAL_FAST_PING_COUNT && this.established?.streams.isIdle === true;
+    return !mayPingSlowly || nowUs - this.#lastPingAtUs >= IDLE_PING_INTERVAL_US;
   }
 
   ping(nowUs: number): boolean {
-    this.#pings += 1;
-    this.#pingedUs = nowUs;
+    this.#sentPingCount += 1;
+    this.#lastPingAtUs = nowUs;
     return this.send({ from: 'link', to: 'link', linkPing: { token: nowUs } });
   }
 
   onPong(nowUs: number): void {
-    this.rttUs = nowUs - this.#pingedUs;
+    this.rttUs = nowUs - this.#lastPingAtUs;
     this.#unreadRttUs = this.rttUs;
   }
 
   /** The round trip of a ping answered since the last call, or null. */
   takePingUs(): number | null {
-    const fresh = this.#unreadRttUs;
+    const rttUs = this.#unreadRttUs;
     this.#unreadRttUs = null;
-    return fresh;
+    return rttUs;
   }
 
   /** Returns null for a frame that cannot be decoded. */

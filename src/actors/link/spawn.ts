@@ -7,7 +7,7 @@ import type {
 } from '../../ports/transport.ts';
 import type { EncryptionPolicy } from '../../protocols/link/encryption.ts';
 import type { ModeThresholds } from '../../protocols/link/mode-classifier.ts';
-import type { ModeLimits, ModePolicy } from '../../protocols/link/mode-governor.ts';
+import type { ModeChangeLimits, ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorRef, Spawner } from '../host/system.ts';
 import type { RdmaPlan } from './rdma.ts';
@@ -42,7 +42,7 @@ export interface LinksOptions {
    * Called when a host certified by our CA, but not yet a peer, announces its address. If absent,
    * such calls are refused.
    */
-  readonly onCall?: (peer: string, address: HostPort) => void;
+  readonly onAddressAnnounced?: (peer: string, address: HostPort) => void;
   /**
    * Whether the name `peer` is already used by a cluster member. A joining host with that name is
    * refused.
@@ -52,7 +52,7 @@ export interface LinksOptions {
    * Called when a host without a link dials us. Returns the options for a new link, or null to
    * refuse.
    */
-  readonly onDial?: (peer: string) => PeerOptions | null;
+  readonly onUnlinkedPeerDial?: (peer: string) => PeerOptions | null;
   /** If absent, every peer certified by our CA gets a link. */
   readonly guard?: LinkGuard;
   /** Called once, with the ports that were opened or with the error. */
@@ -72,7 +72,7 @@ export interface LinkGuard {
 }
 
 /** The thresholds and rate limits that apply when a link chooses its tuning mode automatically. */
-export interface ModeRules extends ModeThresholds, ModeLimits {}
+export interface ModeRules extends ModeThresholds, ModeChangeLimits {}
 
 export interface PeerOptions {
   readonly id: string;

@@ -11,16 +11,16 @@ import type {
   HostPort,
 } from '../../ports/transport.ts';
 import {
-  checkAccept,
+  encodeJoinRequest,
   type JoinKey,
-  makeJoin,
   NONCE_BYTES,
+  verifyJoinAccept,
 } from '../../protocols/link/stream-join.ts';
-import { nextBeatUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/beat.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { backoffUs } from './backoff.ts';
-import type { BulkInbox } from './bulk-inbox.ts';
+import type { StreamEventRelay } from './bulk-inbox.ts';
 
 export interface StreamOptions {
   readonly name: string;
@@ -29,7 +29,7 @@ export interface StreamOptions {
   /** The stream has joined the link. Called again with a new id after each reconnect. */
   readonly onJoined: (stream: number) => void;
   /** Called when a data connection to the peer could not be set up. It will be dialled again. */
-  readonly onTrouble: (error: DwcpError) => void;
+  readonly onConnectFailed: (error: DwcpError) => void;
   /**
    * Called when a working stream fails, for example on corrupt data. The link's other streams
    * resend the chunks that it had in flight.
@@ -58,12 +58,12 @@ const JOIN_TIMEOUT_US = 5_000_000;
  * How often to ask the kernel whether the connection still exists. A lost stream normally raises an
  * event, so this only catches losses that were not signalled.
  */
-const SAMPLE_US = 5_000_000;
+const HEALTH_CHECK_INTERVAL_US = 5_000_000;
 /** A small mailbox is enough: a connection reports little more than its handshake and its close. */
 const MAILBOX_LIMIT = 16;
 
 /** A stream that this host dials, and redials whenever it is lost. */
-export function dialledStream(
+export function dialledStreamActor(
   options: DialledStreamOptions,
 ): SpawnOptions<DialledStream, StreamMessage> {
   return {
@@ -86,8 +86,8 @@ class DialledStream {
   readonly #options: DialledStreamOptions;
   #stream: BulkStream | null = null;
   #attempt = 0;
-  #failures = 0;
-  #joined = false;
+  #consecutiveFailures = 0;
+  #hasJoined = false;
   #nonce: Uint8Array = new Uint8Array(0);
 
   constructor(options: DialledStreamOptions) {
@@ -108,7 +108,7 @@ class DialledStream {
         return;
       }
       case 'sample':
-        if (!sample(this.#stream, context)) this.#retry(context);
+        if (!checkAliveAndReschedule(this.#stream, context)) this.#retry(context);
         return;
     }
   }
@@ -132,42 +132,46 @@ class DialledStream {
       case 'challenge':
         this.#nonce = randomBytes(NONCE_BYTES);
         this.#stream?.sendJoin(
-          makeJoin(key, event.challenge, { node: nodeId, streamIndex, nonce: this.#nonce }),
+          encodeJoinRequest(key, event.challenge, {
+            node: nodeId,
+            streamIndex,
+            nonce: this.#nonce,
+          }),
         );
         return;
       case 'join': {
         const stream = this.#stream;
-        const isOurs = checkAccept(key, event.challenge, this.#nonce, event.message);
-        if (stream === null || this.#joined || !isOurs) {
+        const isAuthenticated = verifyJoinAccept(key, event.challenge, this.#nonce, event.message);
+        if (stream === null || this.#hasJoined || !isAuthenticated) {
           this.#retry(context);
           return;
         }
-        this.#joined = true;
-        this.#failures = 0;
+        this.#hasJoined = true;
+        this.#consecutiveFailures = 0;
         stream.attach(link);
         context.cancelTimer('join');
-        context.setTimer('sample', context.nowUs() + SAMPLE_US, { type: 'sample' });
+        context.setTimer('sample', context.nowUs() + HEALTH_CHECK_INTERVAL_US, { type: 'sample' });
         context.effect(() => onJoined(stream.id));
         return;
       }
       case 'closed':
-        onStreamLost(event, this.#joined, this.#options, context);
+        onStreamLost(event, this.#hasJoined, this.#options, context);
         // `onStreamLost` has already reported the failure of an established connection. Report it as a
         // failure to connect as well only if the transport is unsupported.
-        this.#retry(context, this.#joined && !isUnsupported(event) ? null : event.error);
+        this.#retry(context, this.#hasJoined && !isUnsupported(event) ? null : event.error);
         return;
     }
   }
 
-  #retry(context: ActorContext<StreamMessage>, trouble: DwcpError | null = null): void {
-    if (trouble !== null) context.effect(() => this.#options.onTrouble(trouble));
+  #retry(context: ActorContext<StreamMessage>, connectError: DwcpError | null = null): void {
+    if (connectError !== null) context.effect(() => this.#options.onConnectFailed(connectError));
     this.close();
-    this.#joined = false;
+    this.#hasJoined = false;
     this.#attempt += 1;
     context.cancelTimer('join');
     context.cancelTimer('sample');
-    const atUs = context.nowUs() + backoffUs(this.#failures, this.#options.random);
-    this.#failures += 1;
+    const atUs = context.nowUs() + backoffUs(this.#consecutiveFailures, this.#options.random);
+    this.#consecutiveFailures += 1;
     context.setTimer('dial', atUs, { type: 'dial' });
   }
 }
@@ -177,9 +181,9 @@ function isUnsupported(event: BulkStreamEvent): boolean {
 }
 
 /** A stream that the peer dialled and the link accepted. The actor ends with the stream. */
-export function acceptedStream(
+export function acceptedStreamActor(
   options: StreamOptions & {
-    readonly inbox: BulkInbox;
+    readonly inbox: StreamEventRelay;
     readonly congestionControl: CongestionControl;
   },
 ): SpawnOptions<BulkStream, StreamMessage> {
@@ -191,15 +195,15 @@ export function acceptedStream(
       inbox.setTarget(context.listener((event) => ({ type: 'event', attempt: 0, event })));
       inbox.stream.setCongestionControl(options.congestionControl);
       inbox.stream.attach(link);
-      context.setTimer('sample', context.nowUs() + SAMPLE_US, { type: 'sample' });
+      context.setTimer('sample', context.nowUs() + HEALTH_CHECK_INTERVAL_US, { type: 'sample' });
       context.effect(() => onJoined(inbox.stream.id));
       return inbox.stream;
     },
     behavior: (stream, message, context) => {
       const isLost = message.type === 'event' && message.event.type === 'closed';
       if (message.type === 'event') onStreamLost(message.event, true, options, context);
-      const alive = message.type !== 'sample' || sample(stream, context);
-      if (isLost || !alive) context.stop(context.self);
+      const isAlive = message.type !== 'sample' || checkAliveAndReschedule(stream, context);
+      if (isLost || !isAlive) context.stop(context.self);
       return stream;
     },
     onStop: (stream) => stream.close(),
@@ -208,11 +212,11 @@ export function acceptedStream(
 
 function onStreamLost(
   event: BulkStreamEvent,
-  joined: boolean,
+  hasJoined: boolean,
   options: StreamOptions,
   context: ActorContext<StreamMessage>,
 ): void {
-  if (!joined || event.type !== 'closed' || event.error === null) return;
+  if (!hasJoined || event.type !== 'closed' || event.error === null) return;
   const { error } = event;
   // If the peer closed the stream, it did so on purpose and logs the reason itself.
   if (error.errno === 'ECONNRESET') return;
@@ -220,10 +224,15 @@ function onStreamLost(
 }
 
 /** Checks that the stream's connection still exists, and if so schedules the next check. */
-function sample(stream: BulkStream | null, context: ActorContext<StreamMessage>): boolean {
+function checkAliveAndReschedule(
+  stream: BulkStream | null,
+  context: ActorContext<StreamMessage>,
+): boolean {
   const info = stream?.info() ?? null;
   if (info === null) return false;
-  context.setTimer('sample', nextBeatUs(context.nowUs(), SAMPLE_US), { type: 'sample' });
+  context.setTimer('sample', nextAlignedTickUs(context.nowUs(), HEALTH_CHECK_INTERVAL_US), {
+    type: 'sample',
+  });
   return true;
 }
 

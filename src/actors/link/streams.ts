@@ -6,17 +6,26 @@
  */
 import type { dwcp } from '#wire';
 import type { BulkDialOptions, BulkLink } from '../../ports/transport.ts';
-import { type ClimberEffect, StreamClimber } from '../../protocols/link/climber.ts';
+import { StreamCountTuner, type StreamTunerEffect } from '../../protocols/link/climber.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { LaneMeter } from '../../protocols/link/lane-meter.ts';
 import type { LinkSettings } from '../../protocols/link/mode-settings.ts';
-import { checkJoin, type JoinKey, makeAccept } from '../../protocols/link/stream-join.ts';
+import {
+  encodeJoinAccept,
+  type JoinKey,
+  verifyJoinRequest,
+} from '../../protocols/link/stream-join.ts';
 import type { ActorRef } from '../host/system.ts';
-import { isTicket, SessionConnections } from './dedicated.ts';
+import { DedicatedConnectionBroker, isTicket } from './dedicated.ts';
 import type { LinkContext, StreamJoin } from './messages.ts';
 import { agreedRdma } from './rdma.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
-import { acceptedStream, dialledStream, type StreamMessage, type StreamOptions } from './stream.ts';
+import {
+  acceptedStreamActor,
+  dialledStreamActor,
+  type StreamMessage,
+  type StreamOptions,
+} from './stream.ts';
 
 export interface LinkStreamsOptions {
   readonly links: LinksOptions;
@@ -27,7 +36,7 @@ export interface LinkStreamsOptions {
   readonly bulk: BulkLink;
   readonly agreement: LinkAgreement;
   /** Whether this side dials. */
-  readonly dials: boolean;
+  readonly isDialler: boolean;
   readonly settings: LinkSettings;
 }
 
@@ -41,26 +50,26 @@ interface Lane {
 const CONNECT_TIMEOUT_MS = 5000;
 const STREAMS_MAX = 512;
 /** How long to stop probing for more streams after an extra one did not help. */
-const AUTO_COOL_DOWN_US = 30_000_000;
+const STREAM_PROBE_COOL_DOWN_US = 30_000_000;
 
 export class LinkStreams {
   readonly #options: LinkStreamsOptions;
   readonly #lanes = new Map<number, Lane>();
-  #climber: StreamClimber | null;
+  #streamCountTuner: StreamCountTuner | null;
   #settings: LinkSettings;
   readonly #meter: LaneMeter;
-  readonly #dedicated: SessionConnections;
-  #spawned = 0;
+  readonly #dedicatedConnections: DedicatedConnectionBroker;
+  #lastLaneNumber = 0;
   /** Whether we have already warned that the kernel lacks the congestion control algorithm. */
-  #hasWarnedOfKernel = false;
+  #hasWarnedOfCongestionControl = false;
 
   constructor(options: LinkStreamsOptions, nowUs: number) {
     this.#options = options;
     this.#meter = new LaneMeter(nowUs);
     this.#settings = options.settings;
-    this.#climber = climberOf(options.settings);
+    this.#streamCountTuner = streamCountTunerFor(options.settings);
     const { links, peer, key } = options;
-    this.#dedicated = new SessionConnections({
+    this.#dedicatedConnections = new DedicatedConnectionBroker({
       nodeId: links.nodeId,
       peer: peer.id,
       key,
@@ -70,18 +79,18 @@ export class LinkStreams {
   }
 
   start(context: LinkContext): void {
-    const { dials, links, peer, bulk, agreement } = this.#options;
+    const { isDialler, links, peer, bulk, agreement } = this.#options;
     const isTcp = agreedRdma(links.rdma ?? null, peer.id, agreement).policy === 'off';
-    bulk.dedicated = isTcp && bulk.counters().keyBits === 0 ? this.#dedicated : null;
-    for (let index = 0; dials && index < this.#settings.streams.start; index += 1)
+    bulk.dedicated = isTcp && bulk.counters().keyBits === 0 ? this.#dedicatedConnections : null;
+    for (let index = 0; isDialler && index < this.#settings.streams.start; index += 1)
       this.#dial(index, context);
   }
 
   /** Applies a new mode's settings: dials missing streams, and drops those above its maximum. */
   tune(settings: LinkSettings, context: LinkContext): void {
     this.#settings = settings;
-    this.#climber = climberOf(settings);
-    if (!this.#options.dials) return;
+    this.#streamCountTuner = streamCountTunerFor(settings);
+    if (!this.#options.isDialler) return;
     const { start, max } = settings.streams;
     const reason = `the link is in mode ${settings.mode}`;
     while (this.#lanes.size < start) this.#add(reason, context);
@@ -89,18 +98,19 @@ export class LinkStreams {
   }
 
   accept(join: StreamJoin, context: LinkContext): void {
-    const { key, peer, dials } = this.#options;
+    const { key, peer, isDialler } = this.#options;
     const { inbox, challenge, message } = join;
-    const outcome = checkJoin(key, peer.id, challenge, message);
+    const outcome = verifyJoinRequest(key, peer.id, challenge, message);
     if (!outcome.ok) return inbox.stream.close();
     const { nonce, streamIndex } = outcome.value;
-    const answer = makeAccept(key, challenge, nonce);
-    if (isTicket(streamIndex)) return this.#dedicated.accept(streamIndex, inbox.stream, answer);
-    if (dials || this.#lanes.size >= STREAMS_MAX) return inbox.stream.close();
+    const answer = encodeJoinAccept(key, challenge, nonce);
+    if (isTicket(streamIndex))
+      return this.#dedicatedConnections.accept(streamIndex, inbox.stream, answer);
+    if (isDialler || this.#lanes.size >= STREAMS_MAX) return inbox.stream.close();
     inbox.stream.sendJoin(answer);
     const { congestionControl } = this.#settings;
     const options = { ...this.#commonStreamOptions(context), inbox, congestionControl };
-    this.#adopt(context.spawn(acceptedStream(options)), streamIndex, context);
+    this.#adopt(context.spawn(acceptedStreamActor(options)), streamIndex, context);
   }
 
   joined(lane: number, stream: number, context: LinkContext): void {
@@ -108,11 +118,12 @@ export class LinkStreams {
     if (known !== undefined) known.stream = stream;
     const requested = this.#settings.congestionControl;
     const lanes = this.#options.bulk.lanes().lanes;
-    const inUse = lanes.find((each) => each.stream === stream)?.congestionControl ?? requested;
-    if (inUse === requested || this.#hasWarnedOfKernel) return;
-    this.#hasWarnedOfKernel = true;
+    const actualCongestionControl =
+      lanes.find((each) => each.stream === stream)?.congestionControl ?? requested;
+    if (actualCongestionControl === requested || this.#hasWarnedOfCongestionControl) return;
+    this.#hasWarnedOfCongestionControl = true;
     this.#log(
-      `the kernel uses congestion control ${inUse} instead of ${requested}: run modprobe tcp_${requested}`,
+      `the kernel uses congestion control ${actualCongestionControl} instead of ${requested}: run modprobe tcp_${requested}`,
       context,
     );
   }
@@ -129,8 +140,8 @@ export class LinkStreams {
 
   closeDedicated(): void {
     const { bulk } = this.#options;
-    if (bulk.dedicated === this.#dedicated) bulk.dedicated = null;
-    this.#dedicated.close();
+    if (bulk.dedicated === this.#dedicatedConnections) bulk.dedicated = null;
+    this.#dedicatedConnections.close();
   }
 
   /**
@@ -141,12 +152,12 @@ export class LinkStreams {
     const nowUs = context.nowUs();
     const known = [...this.#lanes].map(([lane, { stream }]) => ({ lane, stream }));
     const sample = this.#meter.sample(nowUs, known, this.#options.bulk.lanes());
-    if (this.#climber === null || sample === null) return [];
+    if (this.#streamCountTuner === null || sample === null) return [];
     // On the accepting side, ask for no streams before the first has arrived. The peer opens the
     // initial streams by itself, so a request now would add one too many.
-    if (!this.#options.dials && sample.lanes.length === 0) return [];
-    const effects = this.#climber.step({ nowUs, ...sample });
-    if (!this.#options.dials) return effects.map((effect) => this.#toLaneRequest(effect));
+    if (!this.#options.isDialler && sample.lanes.length === 0) return [];
+    const effects = this.#streamCountTuner.step({ nowUs, ...sample });
+    if (!this.#options.isDialler) return effects.map((effect) => this.#toLaneRequest(effect));
     for (const effect of effects) {
       if (effect.type === 'addLane') this.#add(effect.reason, context);
       else this.#drop(effect.lane, effect.reason, context);
@@ -160,7 +171,7 @@ export class LinkStreams {
 
   /** Carries out the peer's request to add or drop a stream, within this host's limits. */
   grant(request: dwcp.ILinkLaneWish, context: LinkContext): void {
-    if (!this.#options.dials || this.#climber === null) return;
+    if (!this.#options.isDialler || this.#streamCountTuner === null) return;
     const reason = `${this.#options.peer.id}: ${request.reason ?? ''}`;
     if (request.add) return this.#add(reason, context);
     const lane = [...this.#lanes].find(([, each]) => each.streamIndex === request.dropStreamIndex);
@@ -174,17 +185,17 @@ export class LinkStreams {
   addStream(context: LinkContext): { request: dwcp.ILinkLaneWish | null; problem: string | null } {
     const { max } = this.#settings.streams;
     const count = this.#lanes.size;
-    if (this.#climber === null)
+    if (this.#streamCountTuner === null)
       return { request: null, problem: `the number of streams is fixed at ${max}` };
     if (count >= max)
       return { request: null, problem: `the link already has ${count} of at most ${max} streams` };
     const reason = 'one more stream: a migration is not converging';
-    if (!this.#options.dials) return { request: { add: true, reason }, problem: null };
+    if (!this.#options.isDialler) return { request: { add: true, reason }, problem: null };
     this.#add(reason, context);
     return { request: null, problem: null };
   }
 
-  #toLaneRequest(effect: ClimberEffect): dwcp.ILinkLaneWish {
+  #toLaneRequest(effect: StreamTunerEffect): dwcp.ILinkLaneWish {
     const { reason } = effect;
     if (effect.type === 'addLane') return { add: true, reason };
     return { dropStreamIndex: this.#lanes.get(effect.lane)?.streamIndex ?? 0, reason };
@@ -222,7 +233,7 @@ export class LinkStreams {
 
   #dialOptions(): BulkDialOptions {
     const { peer, agreement } = this.#options;
-    const { host, port } = agreement.peerBulk;
+    const { host, port } = agreement.peerBulkAddress;
     // If the peer listens on a wildcard address, dial the address of its control channel.
     const isAnyAddress = ['', '0.0.0.0', '::'].includes(host);
     return {
@@ -235,7 +246,7 @@ export class LinkStreams {
 
   #dial(streamIndex: number, context: LinkContext): void {
     const { links, peer, key } = this.#options;
-    const options = dialledStream({
+    const options = dialledStreamActor({
       ...this.#commonStreamOptions(context),
       bulk: links.bulk,
       dial: this.#dialOptions(),
@@ -250,8 +261,8 @@ export class LinkStreams {
 
   #commonStreamOptions(context: LinkContext): StreamOptions {
     const { links, peer, session, bulk } = this.#options;
-    this.#spawned += 1;
-    const lane = this.#spawned;
+    this.#lastLaneNumber += 1;
+    const lane = this.#lastLaneNumber;
     const name = `stream-${session}-${lane}`;
     return {
       name,
@@ -260,7 +271,7 @@ export class LinkStreams {
       onJoined: (stream): void => {
         context.self.tell({ type: 'joined', session, lane, stream });
       },
-      onTrouble: (error): void => {
+      onConnectFailed: (error): void => {
         context.self.tell({ type: 'streamTrouble', session, error });
       },
       onLost: ({ code, errno, message }): void => {
@@ -271,12 +282,16 @@ export class LinkStreams {
 
   #adopt(ref: ActorRef<StreamMessage>, streamIndex: number, context: LinkContext): void {
     const { session } = this.#options;
-    this.#lanes.set(this.#spawned, { ref, streamIndex, stream: null });
+    this.#lanes.set(this.#lastLaneNumber, { ref, streamIndex, stream: null });
     context.watch(ref, (termination) => ({ type: 'streamGone', session, gone: termination }));
   }
 }
 
-function climberOf({ streams: { min, max } }: LinkSettings): StreamClimber | null {
+function streamCountTunerFor({ streams: { min, max } }: LinkSettings): StreamCountTuner | null {
   if (min === max) return null;
-  return new StreamClimber({ streamsMin: min, streamsMax: max, coolDownUs: AUTO_COOL_DOWN_US });
+  return new StreamCountTuner({
+    streamsMin: min,
+    streamsMax: max,
+    coolDownUs: STREAM_PROBE_COOL_DOWN_US,
+  });
 }

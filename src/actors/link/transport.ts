@@ -7,15 +7,15 @@ import type {
   HostPort,
   RefusedConnections,
 } from '../../ports/transport.ts';
-import { claimedNode } from '../../protocols/link/stream-join.ts';
+import { unverifiedNodeIdOf } from '../../protocols/link/stream-join.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
-import { BulkInbox } from './bulk-inbox.ts';
-import { LinkCalls } from './calls.ts';
+import { StreamEventRelay } from './bulk-inbox.ts';
+import { AddressAnnouncer } from './calls.ts';
 import { linkActor } from './link-actor.ts';
 import type { LinkMessage } from './messages.ts';
-import { OwnedControl } from './owned-control.ts';
+import { TrackingControlTransport } from './owned-control.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 
 export type TransportMessage =
@@ -38,7 +38,7 @@ export type TransportMessage =
       readonly address: HostPort;
       /** The expected host. If absent, any host certified by our CA may answer. */
       readonly peer?: string;
-      readonly own: HostPort;
+      readonly ownAddress: HostPort;
       readonly done: Completion<string>;
     };
 
@@ -48,7 +48,7 @@ const JOIN_TIMEOUT_US = 5_000_000;
  * the number of streams that one peer may dial at once.
  */
 const UNIDENTIFIED_STREAMS_MAX = 512;
-const FAREWELL_US = 2_000_000;
+const DISMISSAL_CLOSE_DELAY_US = 2_000_000;
 const MAILBOX_LIMIT = 1024;
 const INCARNATION_BYTES = 16;
 
@@ -73,24 +73,24 @@ type Context = ActorContext<TransportMessage>;
 
 class Transport {
   readonly #options: LinksOptions;
-  readonly #control: OwnedControl;
+  readonly #control: TrackingControlTransport;
   readonly #links = new Map<string, ActorRef<LinkMessage>>();
   readonly #addresses = new Map<string, string>();
-  readonly #unidentifiedStreams = new Map<number, BulkInbox>();
-  readonly #calls: LinkCalls;
+  readonly #unidentifiedStreams = new Map<number, StreamEventRelay>();
+  readonly #addressAnnouncer: AddressAnnouncer;
   #bulkPort = 0;
   #isListening = false;
   /** Peers that were added before this host was listening and had a port to announce. */
   readonly #pendingPeers: PeerOptions[] = [];
-  #streams = 0;
+  #lastStreamNumber = 0;
   /** Counts the links that were replaced after an address change, to give each a unique name. */
-  #replaced = 0;
+  #replacedLinkCount = 0;
 
   constructor(options: LinksOptions) {
-    this.#control = new OwnedControl(options.control);
+    this.#control = new TrackingControlTransport(options.control);
     // Links dial through the same wrapper, so that it can close all sockets on shutdown.
     this.#options = { ...options, control: this.#control };
-    this.#calls = new LinkCalls(this.#options);
+    this.#addressAnnouncer = new AddressAnnouncer(this.#options);
   }
 
   start(context: Context): void {
@@ -99,13 +99,15 @@ class Transport {
     const onStream = (stream: BulkStream): void => {
       if (tellStream(stream) !== 'accepted') stream.close();
     };
-    const opened = bulk.listen(bulkListen, onStream, (refused) => this.#log('bulk', refused));
-    if (!opened.ok) {
-      context.effect(() => onListening(opened));
+    const listenOutcome = bulk.listen(bulkListen, onStream, (refused) =>
+      this.#log('bulk', refused),
+    );
+    if (!listenOutcome.ok) {
+      context.effect(() => onListening(listenOutcome));
       context.stop(context.self);
       return;
     }
-    this.#bulkPort = opened.value.port;
+    this.#bulkPort = listenOutcome.value.port;
     const done = context.completion<ControlListener>((outcome) => ({ type: 'listening', outcome }));
     const tellChannel = context.listener<ControlChannel>((channel) => {
       return { type: 'channel', channel };
@@ -141,14 +143,14 @@ class Transport {
         return this.#removePeer(message.peer, context);
       case 'dismiss': {
         const { peer } = message;
-        return context.setTimer(`part-${peer}`, context.nowUs() + FAREWELL_US, {
+        return context.setTimer(`part-${peer}`, context.nowUs() + DISMISSAL_CLOSE_DELAY_US, {
           type: 'part',
           peer,
         });
       }
       case 'call': {
-        const { address, peer = null, own, done } = message;
-        return context.effect(() => this.#calls.call(address, peer, own, done));
+        const { address, peer = null, ownAddress, done } = message;
+        return context.effect(() => this.#addressAnnouncer.call(address, peer, ownAddress, done));
       }
       case 'stream':
         this.#acceptStream(message.stream, context);
@@ -164,14 +166,16 @@ class Transport {
   }
 
   #onChannel(channel: ControlChannel, context: Context): void {
-    const { nodeId, onDial } = this.#options;
+    const { nodeId, onUnlinkedPeerDial } = this.#options;
     // The host with the lower id dials the link, and here that is us. So this incoming connection
     // can only be the peer announcing its address (see `calls.ts`).
-    if (nodeId < channel.peer) return this.#calls.answer(channel);
-    const woken = this.#links.has(channel.peer) ? null : (onDial?.(channel.peer) ?? null);
-    if (woken !== null) this.#addPeer(woken, context);
+    if (nodeId < channel.peer) return this.#addressAnnouncer.answer(channel);
+    const onDemandPeer = this.#links.has(channel.peer)
+      ? null
+      : (onUnlinkedPeerDial?.(channel.peer) ?? null);
+    if (onDemandPeer !== null) this.#addPeer(onDemandPeer, context);
     const link = this.#links.get(channel.peer);
-    if (link === undefined) this.#calls.answer(channel);
+    if (link === undefined) this.#addressAnnouncer.answer(channel);
     else if (link.tell({ type: 'accepted', channel }) !== 'accepted') channel.close();
   }
 
@@ -195,7 +199,7 @@ class Transport {
     if (this.#addresses.get(peer.id) === address) return;
     // A replacement link needs a new actor name, because the old actor's name stays taken until the
     // current message has been handled.
-    const prefix = this.#links.has(peer.id) ? `${++this.#replaced}-` : '';
+    const prefix = this.#links.has(peer.id) ? `${++this.#replacedLinkCount}-` : '';
     this.#removePeer(peer.id, context);
     this.#addresses.set(peer.id, address);
     const options = {
@@ -229,12 +233,12 @@ class Transport {
       stream.close();
       return;
     }
-    this.#streams += 1;
-    const number = this.#streams;
+    this.#lastStreamNumber += 1;
+    const number = this.#lastStreamNumber;
     const tell = context.listener<BulkStreamEvent>((event) => {
       return { type: 'streamEvent', number, event };
     });
-    this.#unidentifiedStreams.set(number, new BulkInbox(stream, tell));
+    this.#unidentifiedStreams.set(number, new StreamEventRelay(stream, tell));
     const atUs = context.nowUs() + JOIN_TIMEOUT_US;
     context.setTimer(`join-${number}`, atUs, { type: 'joinTimeout', number });
   }
@@ -250,7 +254,7 @@ class Transport {
       return;
     }
     const { message, challenge } = event;
-    const link = this.#links.get(claimedNode(message) ?? '');
+    const link = this.#links.get(unverifiedNodeIdOf(message) ?? '');
     const result = link?.tell({ type: 'join', inbox, message, challenge });
     if (result !== 'accepted') inbox.stream.close();
   }

@@ -3,7 +3,7 @@ import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { ProtocolGroup } from '../protocols.ts';
 
 /** The host table in the log has changed. This is also the actor's first message. */
-export interface HostsMessage {
+export interface HostsChangedMessage {
   readonly type: 'hosts';
 }
 
@@ -14,16 +14,18 @@ export interface ActorBody<M> {
 
 const MAILBOX_LIMIT = 4_096;
 
-export function spawnBody<M>(
+export function spawnHostWatchingActor<M>(
   host: ActorHost,
   name: string,
-  group: Pick<ProtocolGroup, 'onHosts'>,
-  open: (context: ActorContext<M | HostsMessage>) => ActorBody<M | HostsMessage>,
-): ActorRef<M | HostsMessage> {
-  const actor = host.spawn<ActorBody<M | HostsMessage>, M | HostsMessage>({
+  group: Pick<ProtocolGroup, 'onHostsChanged'>,
+  createBody: (
+    context: ActorContext<M | HostsChangedMessage>,
+  ) => ActorBody<M | HostsChangedMessage>,
+): ActorRef<M | HostsChangedMessage> {
+  const actor = host.spawn<ActorBody<M | HostsChangedMessage>, M | HostsChangedMessage>({
     name,
     mailboxLimit: MAILBOX_LIMIT,
-    initialState: open,
+    initialState: createBody,
     behavior: (body, message, context) => {
       body.receive(message, context);
       return body;
@@ -31,7 +33,7 @@ export function spawnBody<M>(
     onStop: (body) => body.close?.(),
   });
   // If the mailbox is full, the actor picks up this change together with the next one.
-  group.onHosts(() => actor.tell({ type: 'hosts' }));
+  group.onHostsChanged(() => actor.tell({ type: 'hosts' }));
   actor.tell({ type: 'hosts' });
   return actor;
 }

@@ -3,22 +3,22 @@
  * `link-needs.ts`) or the peer asks to keep it.
  */
 import {
-  type LeaseEffect,
-  type LeaseInput,
+  type LinkLeaseEffect,
+  type LinkLeaseInput,
   LinkLeases,
 } from '../../protocols/membership/link-leases.ts';
-import { firstBeatUs } from '../../util/beat.ts';
+import { firstAlignedTickUs } from '../../util/beat.ts';
 import type { ActorContext } from '../host/system.ts';
 import { linkLostError } from '../link/errors.ts';
 import type { PeerEvent, PeerLinks } from '../router.ts';
-import type { HostsMessage } from './actor-body.ts';
+import type { HostsChangedMessage } from './actor-body.ts';
 import type { LinkNeeds, LinkNeedsDependencies } from './link-needs.ts';
 import { followReferral, referralFor } from './referral.ts';
-import { UnlinkedPeers } from './unlinked-peers.ts';
+import { NonMemberPeerExpiry } from './unlinked-peers.ts';
 
 export type LinkKeeperMessage =
   | PeerEvent
-  | HostsMessage
+  | HostsChangedMessage
   | { readonly type: 'look' }
   /**
    * Opens links to the hosts that the placement planner may migrate VMs to. `onLinked` is called
@@ -26,7 +26,7 @@ export type LinkKeeperMessage =
    */
   | { readonly type: 'survey'; readonly onLinked: () => void };
 
-export interface KeeperDependencies extends LinkNeedsDependencies {
+export interface LinkKeeperDependencies extends LinkNeedsDependencies {
   readonly needs: LinkNeeds;
   readonly links: PeerLinks;
   readonly isPlanning: () => boolean;
@@ -40,23 +40,23 @@ type Context = ActorContext<LinkKeeperMessage>;
  * voter, for a host that is joining the cluster.
  */
 export const KEEP_LINK_PATH = 'keep';
-const POLL_INTERVAL_US = 1_000_000;
+const LINK_REVIEW_INTERVAL_US = 1_000_000;
 const SURVEY_POLL_US = 100_000;
 
 export class LinkKeeper {
-  readonly #dependencies: KeeperDependencies;
+  readonly #dependencies: LinkKeeperDependencies;
   readonly #leases = new LinkLeases();
-  readonly #unlinkedPeers: UnlinkedPeers;
-  readonly #surveys: (() => void)[] = [];
+  readonly #unlinkedPeers: NonMemberPeerExpiry;
+  readonly #surveyCallbacks: (() => void)[] = [];
   /**
    * The peers kept connected for the placement plan in progress. They are picked by free memory,
    * and only once, because the plan's own migrations change those figures.
    */
-  #surveyed: readonly string[] | null = null;
+  #placementCandidates: readonly string[] | null = null;
 
-  constructor(dependencies: KeeperDependencies) {
+  constructor(dependencies: LinkKeeperDependencies) {
     this.#dependencies = dependencies;
-    this.#unlinkedPeers = new UnlinkedPeers(dependencies);
+    this.#unlinkedPeers = new NonMemberPeerExpiry(dependencies);
   }
 
   receive(message: LinkKeeperMessage, context: Context): void {
@@ -81,7 +81,7 @@ export class LinkKeeper {
         return this.#step({ type: 'kept', peer: message.peer }, context);
       }
       case 'survey':
-        this.#surveys.push(message.onLinked);
+        this.#surveyCallbacks.push(message.onLinked);
         return this.#poll(context);
       case 'hosts':
       case 'look':
@@ -93,10 +93,12 @@ export class LinkKeeper {
     const { needs, peers, view, isPlanning, onPolled } = this.#dependencies;
     const nowUs = context.nowUs();
     const isDown = (peer: string): boolean => this.#leases.isDown(peer, nowUs);
-    const isSurveying = this.#surveys.length > 0;
-    this.#surveyed =
-      isSurveying || isPlanning() ? (this.#surveyed ?? needs.placementCandidates()) : null;
-    for (const peer of this.#surveyed ?? []) needs.use(peer);
+    const isSurveying = this.#surveyCallbacks.length > 0;
+    this.#placementCandidates =
+      isSurveying || isPlanning()
+        ? (this.#placementCandidates ?? needs.placementCandidates())
+        : null;
+    for (const peer of this.#placementCandidates ?? []) needs.use(peer);
     const wantedPeers = needs.wanted(nowUs, isDown);
     this.#step(
       { type: 'look', wanted: wantedPeers, open: peers.opened().map(({ id }) => id) },
@@ -107,27 +109,30 @@ export class LinkKeeper {
     // Give each unreachable peer an error to show in the status. If the peer is the side that
     // dials, this host never sees a connection error of its own.
     for (const peer of wantedPeers) {
-      const isUnexplained = isDown(peer) && !view.links.has(peer) && !view.problems.has(peer);
-      if (isUnexplained && peers.isOnDemand(peer))
-        view.problems.set(peer, linkLostError(peer, 'no connection could be established'));
+      const isDownWithoutError =
+        isDown(peer) && !view.links.has(peer) && !view.linkProblemByPeer.has(peer);
+      if (isDownWithoutError && peers.isOnDemand(peer))
+        view.linkProblemByPeer.set(peer, linkLostError(peer, 'no connection could be established'));
     }
     if (isSurveying && [...wantedPeers].every((peer) => view.links.has(peer) || isDown(peer))) {
-      for (const onLinked of this.#surveys.splice(0)) context.effect(onLinked);
+      for (const onLinked of this.#surveyCallbacks.splice(0)) context.effect(onLinked);
     }
-    const atUs = isSurveying ? nowUs + SURVEY_POLL_US : firstBeatUs(nowUs, POLL_INTERVAL_US);
+    const atUs = isSurveying
+      ? nowUs + SURVEY_POLL_US
+      : firstAlignedTickUs(nowUs, LINK_REVIEW_INTERVAL_US);
     context.setTimer('look', atUs, { type: 'look' });
   }
 
-  #step(input: LeaseInput, context: Context): void {
+  #step(input: LinkLeaseInput, context: Context): void {
     for (const effect of this.#leases.step({ ...input, nowUs: context.nowUs() })) {
       context.effect(() => this.#perform(effect));
     }
   }
 
-  #perform({ type, peer }: LeaseEffect): void {
+  #perform({ type, peer }: LinkLeaseEffect): void {
     const { peers, links, needs, view } = this.#dependencies;
     if (type === 'open') {
-      view.problems.delete(peer);
+      view.linkProblemByPeer.delete(peer);
       return peers.open(peer);
     }
     // A small cluster keeps all its links open, so there is nothing to do. The exception is a

@@ -4,7 +4,7 @@
  */
 import type { MigrationPhase } from '../../api.ts';
 import { feedersOf } from '../../protocols/membership/feeders.ts';
-import { logSources } from '../../protocols/membership/log-sources.ts';
+import { chooseLogSources } from '../../protocols/membership/log-sources.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import type { NodeView } from '../view/view.ts';
 import type { PeerBook } from './peers.ts';
@@ -17,7 +17,7 @@ export interface LinkNeedsDependencies {
 }
 
 /** The limit on links that a host opens for migrations, plans and shared state combined. */
-const IN_USE_MAX = 256;
+const ON_DEMAND_LINKS_MAX = 256;
 /** How long a link stays open after `use` requested it. Call `use` again to keep it longer. */
 const LINK_USE_TTL_US = 2_000_000;
 const FINAL_PHASES: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
@@ -28,20 +28,20 @@ export class LinkNeeds {
    * The peers to which `use` requested a link, and when each request expires. The time is null
    * until the next call of `wanted` sets it.
    */
-  readonly #used = new Map<string, number | null>();
+  readonly #useExpiryUsByPeer = new Map<string, number | null>();
   readonly #dependencies: LinkNeedsDependencies;
-  #sources: readonly string[] = [];
+  #logSources: readonly string[] = [];
   /**
    * The hosts from which this host should fetch the replicated log. The list is computed on demand,
    * and reset to null when the cluster's membership changes.
    */
-  #feeders: readonly string[] | null = null;
-  #ledUs: number | null = null;
+  #logFeeders: readonly string[] | null = null;
+  #leaderLastSeenUs: number | null = null;
 
   constructor(dependencies: LinkNeedsDependencies) {
     this.#dependencies = dependencies;
     dependencies.log.hostListeners.push(() => {
-      this.#feeders = null;
+      this.#logFeeders = null;
     });
   }
 
@@ -69,8 +69,8 @@ export class LinkNeeds {
 
   /** Marks the link to `peer` as in use. Returns true if it was not in use before. */
   use(peer: string): boolean {
-    const isNew = !this.#used.has(peer);
-    this.#used.set(peer, null);
+    const isNew = !this.#useExpiryUsByPeer.has(peer);
+    this.#useExpiryUsByPeer.set(peer, null);
     return isNew;
   }
 
@@ -78,7 +78,7 @@ export class LinkNeeds {
     if (this.#dependencies.peers.isConfigured(peer) || this.isConsensusMember || this.#isVerifying)
       return true;
     const voters = this.#voters();
-    return voters.length === 0 || voters.includes(peer) || this.#sources.includes(peer);
+    return voters.length === 0 || voters.includes(peer) || this.#logSources.includes(peer);
   }
 
   /**
@@ -89,22 +89,22 @@ export class LinkNeeds {
     const { peers, view } = this.#dependencies;
     return peers
       .list()
-      .filter(({ id }) => view.unhealthy.get(id) !== 'dead')
-      .map(({ id }) => ({ id, roomBytes: view.recordOf(id)?.roomBytes ?? 0 }))
+      .filter(({ id }) => view.unhealthyHosts.get(id) !== 'dead')
+      .map(({ id }) => ({ id, roomBytes: view.hostRecordOf(id)?.roomBytes ?? 0 }))
       .sort((a, b) => b.roomBytes - a.roomBytes)
-      .slice(0, IN_USE_MAX)
+      .slice(0, ON_DEMAND_LINKS_MAX)
       .map(({ id }) => id);
   }
 
   wanted(nowUs: number, isDown: (peer: string) => boolean): ReadonlySet<string> {
-    const { self, peers: book } = this.#dependencies;
-    const peers = book.list().map(({ id }) => id);
-    if (this.#ledUs === null || !this.isAdrift) this.#ledUs = nowUs;
-    const leaderlessUs = nowUs - this.#ledUs;
+    const { self, peers: peerBook } = this.#dependencies;
+    const peers = peerBook.list().map(({ id }) => id);
+    if (this.#leaderLastSeenUs === null || !this.isAdrift) this.#leaderLastSeenUs = nowUs;
+    const leaderlessUs = nowUs - this.#leaderLastSeenUs;
     const voters = this.#voters();
-    this.#sources = this.isConsensusMember
+    this.#logSources = this.isConsensusMember
       ? voters
-      : logSources({
+      : chooseLogSources({
           self,
           voters,
           feeders: this.#feedersAmong(voters),
@@ -112,32 +112,32 @@ export class LinkNeeds {
           isDown,
           leaderlessUs,
         });
-    for (const [peer, untilUs] of this.#used) {
-      if (untilUs === null) this.#used.set(peer, nowUs + LINK_USE_TTL_US);
-      else if (nowUs >= untilUs) this.#used.delete(peer);
+    for (const [peer, untilUs] of this.#useExpiryUsByPeer) {
+      if (untilUs === null) this.#useExpiryUsByPeer.set(peer, nowUs + LINK_USE_TTL_US);
+      else if (nowUs >= untilUs) this.#useExpiryUsByPeer.delete(peer);
     }
-    const inUse = [...new Set([...this.#migrationPeers(), ...this.#used.keys()])].slice(
-      0,
-      IN_USE_MAX,
-    );
-    const needed = new Set([...this.neighbours, ...this.#sources, ...inUse]);
+    const peersInUse = [
+      ...new Set([...this.#migrationPeers(), ...this.#useExpiryUsByPeer.keys()]),
+    ].slice(0, ON_DEMAND_LINKS_MAX);
+    const needed = new Set([...this.neighbours, ...this.#logSources, ...peersInUse]);
     return new Set(
       peers.filter(
-        (peer) => !book.isLarge || this.#isVerifying || book.isConfigured(peer) || needed.has(peer),
+        (peer) =>
+          !peerBook.isLarge || this.#isVerifying || peerBook.isConfigured(peer) || needed.has(peer),
       ),
     );
   }
 
   #feedersAmong(voters: readonly string[]): readonly string[] {
     const { self, log, peers } = this.#dependencies;
-    if (this.#feeders !== null) return this.#feeders;
-    const others = log.machine.hosts
+    if (this.#logFeeders !== null) return this.#logFeeders;
+    const nonVoters = log.machine.hosts
       .list()
       .filter(({ seat }) => seat === 'none')
       .sort((a, b) => a.number - b.number)
       .map(({ host }) => host);
-    this.#feeders = feedersOf(self, { voters, others, fanOutMax: peers.meshHostsMax });
-    return this.#feeders;
+    this.#logFeeders = feedersOf(self, { voters, nonVoters, fanOutMax: peers.meshHostsMax });
+    return this.#logFeeders;
   }
 
   /**
@@ -147,8 +147,8 @@ export class LinkNeeds {
   #voters(): readonly string[] {
     const { log, peers } = this.#dependencies;
     const { hosts } = log.machine;
-    const remembered = hosts.isBootstrapping ? peers.consensusMembers() : [];
-    if (remembered.length > 0) return remembered;
+    const storedVoters = hosts.isBootstrapping ? peers.consensusMembers() : [];
+    if (storedVoters.length > 0) return storedVoters;
     const consensusMembers = hosts
       .list()
       .flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));

@@ -6,35 +6,35 @@
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { PeerEvent } from '../router.ts';
 
-export class LogGate implements ActorRef<PeerEvent> {
+export class LogSourceFilter implements ActorRef<PeerEvent> {
   readonly path: string;
   readonly incarnation: number;
   readonly #replica: ActorRef<PeerEvent>;
-  readonly #mayPass: (peer: string) => boolean;
+  readonly #maySupplyLog: (peer: string) => boolean;
   /** The `linkUp` events that have been withheld so far, by peer. */
   readonly #withheldLinkUps = new Map<string, PeerEvent>();
 
-  constructor(replica: ActorRef<PeerEvent>, mayPass: (peer: string) => boolean) {
+  constructor(replica: ActorRef<PeerEvent>, maySupplyLog: (peer: string) => boolean) {
     this.path = replica.path;
     this.incarnation = replica.incarnation;
     this.#replica = replica;
-    this.#mayPass = mayPass;
+    this.#maySupplyLog = maySupplyLog;
   }
 
   tell(event: PeerEvent): TellResult {
     if (event.type === 'linkDown') this.#withheldLinkUps.delete(event.peer);
-    if (event.type !== 'linkUp' || this.#mayPass(event.peer)) return this.#replica.tell(event);
+    if (event.type !== 'linkUp' || this.#maySupplyLog(event.peer)) return this.#replica.tell(event);
     this.#withheldLinkUps.set(event.peer, event);
     return 'accepted';
   }
 
   /**
    * Delivers the withheld `linkUp` events that are now allowed. Call it whenever the result of
-   * `mayPass` may have changed.
+   * `maySupplyLog` may have changed.
    */
   reconsider(): void {
     for (const [peer, event] of this.#withheldLinkUps) {
-      if (this.#mayPass(peer) && this.#replica.tell(event) === 'accepted')
+      if (this.#maySupplyLog(peer) && this.#replica.tell(event) === 'accepted')
         this.#withheldLinkUps.delete(peer);
     }
   }

@@ -4,7 +4,7 @@
  */
 import { INCARNATIONS_PER_BOOT } from '../../protocols/membership/incarnation.ts';
 import { Membership } from '../../protocols/membership/membership.ts';
-import { Rings } from '../../protocols/membership/rings.ts';
+import { GossipRings } from '../../protocols/membership/rings.ts';
 import type {
   MembershipEffect,
   MembershipInput,
@@ -13,21 +13,21 @@ import type {
 import type { ActorContext } from '../host/system.ts';
 import type { Protocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
-import { type HostsMessage, spawnBody } from './actor-body.ts';
+import { type HostsChangedMessage, spawnHostWatchingActor } from './actor-body.ts';
 import { decodeMembership, encodeMembership } from './wire.ts';
 
 type MembershipActorMessage =
   | PeerEvent
-  | HostsMessage
+  | HostsChangedMessage
   | { readonly type: 'renewed' }
   | { readonly type: 'timer'; readonly timer: MembershipTimer };
 
 type Context = ActorContext<MembershipActorMessage>;
 
 export const membershipProtocol: Protocol = {
-  prefix: 'membership',
+  routePrefix: 'membership',
   spawn: (host, dependencies) => {
-    const actor = spawnBody<MembershipActorMessage>(
+    const actor = spawnHostWatchingActor<MembershipActorMessage>(
       host,
       'membership',
       dependencies.group,
@@ -66,7 +66,7 @@ class MembershipActor {
       case 'hosts': {
         const hosts = this.#dependencies.group.hosts();
         this.#dependencies.view.setMembers(hosts);
-        return { type: 'hosts', rings: new Rings(hosts) };
+        return { type: 'hosts', rings: new GossipRings(hosts) };
       }
       case 'renewed':
       case 'timer':

@@ -2,14 +2,14 @@
 import { assert } from '../../util/assert.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerEvent, PeerLinks } from '../router.ts';
-import { spawnBody } from './actor-body.ts';
+import { spawnHostWatchingActor } from './actor-body.ts';
 import { KEEP_LINK_PATH, LinkKeeper, type LinkKeeperMessage } from './link-keeper.ts';
 import { LinkNeeds, type LinkNeedsDependencies } from './link-needs.ts';
-import { LogGate } from './log-gate.ts';
+import { LogSourceFilter } from './log-gate.ts';
 
 type Routes = Readonly<Record<string, ActorRef<PeerEvent>>>;
 
-export interface ReachDependencies extends LinkNeedsDependencies {
+export interface OnDemandLinksDependencies extends LinkNeedsDependencies {
   readonly links: PeerLinks;
   /**
    * The actors that receive consensus messages from peers, by path prefix. The entry `replica` is
@@ -30,33 +30,42 @@ export class OnDemandLinks {
    * original.
    */
   readonly routes: Routes;
-  readonly #keeper: ActorRef<LinkKeeperMessage>;
-  readonly #dependencies: ReachDependencies;
+  readonly #linkKeeper: ActorRef<LinkKeeperMessage>;
+  readonly #dependencies: OnDemandLinksDependencies;
   readonly #needs: LinkNeeds;
   #plans = { isRunning: false };
 
-  constructor(host: ActorHost, dependencies: ReachDependencies) {
+  constructor(host: ActorHost, dependencies: OnDemandLinksDependencies) {
     const needs = new LinkNeeds(dependencies);
     this.#dependencies = dependencies;
     this.#needs = needs;
     const { replica } = dependencies.routes;
     assert(replica !== undefined, 'the routes include a replica or a follower');
-    const gate = new LogGate(replica, (peer) => needs.mayBringLog(peer));
+    const logSourceFilter = new LogSourceFilter(replica, (peer) => needs.mayBringLog(peer));
     const keeper = new LinkKeeper({
       ...dependencies,
       needs,
       isPlanning: () => this.#plans.isRunning,
-      onPolled: () => gate.reconsider(),
+      onPolled: () => logSourceFilter.reconsider(),
     });
     const onHosts = (listener: () => void): void =>
       void dependencies.log.hostListeners.push(listener);
-    this.#keeper = spawnBody<LinkKeeperMessage>(host, 'link-keeper', { onHosts }, () => keeper);
-    this.routes = { ...dependencies.routes, replica: gate, [KEEP_LINK_PATH]: this.#keeper };
+    this.#linkKeeper = spawnHostWatchingActor<LinkKeeperMessage>(
+      host,
+      'link-keeper',
+      { onHostsChanged: onHosts },
+      () => keeper,
+    );
+    this.routes = {
+      ...dependencies.routes,
+      replica: logSourceFilter,
+      [KEEP_LINK_PATH]: this.#linkKeeper,
+    };
   }
 
   setNeighbours(hosts: readonly string[]): void {
     this.#needs.neighbours = hosts;
-    this.#keeper.tell({ type: 'look' });
+    this.#linkKeeper.tell({ type: 'look' });
   }
 
   /**
@@ -76,7 +85,8 @@ export class OnDemandLinks {
     const { peers, view } = this.#dependencies;
     if (!peers.isOnDemand(peer) || view.links.has(peer)) return false;
     return (
-      view.unhealthy.get(peer) !== 'dead' && (peers.isClosed(peer) || !view.problems.has(peer))
+      view.unhealthyHosts.get(peer) !== 'dead' &&
+      (peers.isClosed(peer) || !view.linkProblemByPeer.has(peer))
     );
   }
 
@@ -87,7 +97,7 @@ export class OnDemandLinks {
   use(peer: string): boolean {
     if (!this.#dependencies.peers.isOnDemand(peer)) return false;
     // Mark the link as in use even if it is already up, because the peer may be about to close it.
-    if (this.#needs.use(peer)) this.#keeper.tell({ type: 'look' });
+    if (this.#needs.use(peer)) this.#linkKeeper.tell({ type: 'look' });
     return this.isIdle(peer);
   }
 
@@ -98,11 +108,11 @@ export class OnDemandLinks {
   serve<M, P extends Planner<M>>(planner: P & Planner<M>): P {
     const { actor, plans } = planner;
     this.#plans = plans;
-    const tell: ActorRef<M>['tell'] = (order) => {
-      if (!this.#dependencies.peers.isLarge) return actor.tell(order);
+    const tell: ActorRef<M>['tell'] = (message) => {
+      if (!this.#dependencies.peers.isLarge) return actor.tell(message);
       // If the planner's mailbox is full, try again the next time the links are checked.
-      const onLinked = (): void => void (actor.tell(order) === 'full' && tell(order));
-      return this.#keeper.tell({ type: 'survey', onLinked });
+      const onLinked = (): void => void (actor.tell(message) === 'full' && tell(message));
+      return this.#linkKeeper.tell({ type: 'survey', onLinked });
     };
     return { ...planner, actor: { path: actor.path, incarnation: actor.incarnation, tell } };
   }

@@ -13,12 +13,12 @@ import type { ActorRef } from '../host/system.ts';
 import type { PeerOptions } from '../link/spawn.ts';
 import type { TransportMessage } from '../link/transport.ts';
 
-const KEY = 'peers/met';
+const LEARNED_PEERS_KEY = 'peers/met';
 /**
  * Clusters up to this size link every pair of hosts. In larger ones, this is also the most hosts
  * that one host forwards the replicated log to.
  */
-const MESH_HOSTS_MAX = 32;
+const FULL_MESH_HOSTS_MAX = 32;
 
 interface LearnedPeer extends PeerAddress {
   /** The peer was a voter or a learner when this host last received the log. */
@@ -30,28 +30,31 @@ export interface PeerBookOptions {
   readonly configured: readonly PeerAddress[];
   /** The peers that this host had learned before it restarted. See {@link readPeers}. */
   readonly learnedPeers: readonly LearnedPeer[];
-  /** Overrides {@link MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
+  /** Overrides {@link FULL_MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
   readonly meshHostsMax?: number | undefined;
   readonly storage: Storage;
-  readonly linkTo: (peer: PeerAddress) => PeerOptions;
+  readonly linkOptionsFor: (peer: PeerAddress) => PeerOptions;
 }
 
 export class PeerBook {
   readonly #options: PeerBookOptions;
   readonly #learnedPeers: Map<string, LearnedPeer>;
   /** The peers, other than configured ones, whose link is neither up nor being dialled. */
-  readonly #closed: Set<string>;
-  #links: { readonly transport: ActorRef<TransportMessage>; readonly own: HostPort } | null = null;
+  readonly #undialledPeers: Set<string>;
+  #listeningTransport: {
+    readonly transport: ActorRef<TransportMessage>;
+    readonly ownAddress: HostPort;
+  } | null = null;
 
   constructor(options: PeerBookOptions) {
     this.#options = options;
     this.#learnedPeers = new Map(options.learnedPeers.map((peer) => [peer.id, peer]));
     for (const { id } of options.configured) this.#learnedPeers.delete(id);
-    this.#closed = new Set(this.isLarge ? this.#learnedPeers.keys() : []);
+    this.#undialledPeers = new Set(this.isLarge ? this.#learnedPeers.keys() : []);
   }
 
   get meshHostsMax(): number {
-    return this.#options.meshHostsMax ?? MESH_HOSTS_MAX;
+    return this.#options.meshHostsMax ?? FULL_MESH_HOSTS_MAX;
   }
 
   /** In a large cluster, links to learned peers are opened only on demand. */
@@ -76,12 +79,12 @@ export class PeerBook {
   }
 
   isClosed(id: string): boolean {
-    return this.#closed.has(id);
+    return this.#undialledPeers.has(id);
   }
 
   /** The peers whose link is up or being dialled. */
   opened(): readonly PeerAddress[] {
-    return this.list().filter(({ id }) => !this.#closed.has(id));
+    return this.list().filter(({ id }) => !this.#undialledPeers.has(id));
   }
 
   consensusMembers(): readonly string[] {
@@ -97,22 +100,22 @@ export class PeerBook {
 
   /** This host's listening address. Null until it is listening. */
   get own(): HostPort | null {
-    return this.#links?.own ?? null;
+    return this.#listeningTransport?.ownAddress ?? null;
   }
 
   setTransport(transport: ActorRef<TransportMessage>, ownAddress: HostPort): void {
-    this.#links = { transport, own: ownAddress };
+    this.#listeningTransport = { transport, ownAddress: ownAddress };
     for (const { id } of this.opened()) this.#addToTransport(id);
   }
 
   open(id: string): void {
-    if (this.#closed.delete(id)) this.#addToTransport(id);
+    if (this.#undialledPeers.delete(id)) this.#addToTransport(id);
   }
 
   close(id: string): void {
     if (!this.isOnDemand(id)) return;
-    this.#closed.add(id);
-    this.#links?.transport.tell({ type: 'part', peer: id });
+    this.#undialledPeers.add(id);
+    this.#listeningTransport?.transport.tell({ type: 'part', peer: id });
   }
 
   /**
@@ -120,10 +123,21 @@ export class PeerBook {
    */
   requestDial(id: string): void {
     const address = this.list().find((peer) => peer.id === id);
-    const links = this.#links;
-    if (id > this.#options.self || !address || links === null || isAnyAddress(links.own.host))
+    const links = this.#listeningTransport;
+    if (
+      id > this.#options.self ||
+      !address ||
+      links === null ||
+      isWildcardAddress(links.ownAddress.host)
+    )
       return;
-    links.transport.tell({ type: 'call', address, peer: id, own: links.own, done: () => {} });
+    links.transport.tell({
+      type: 'call',
+      address,
+      peer: id,
+      ownAddress: links.ownAddress,
+      done: () => {},
+    });
   }
 
   /**
@@ -132,8 +146,8 @@ export class PeerBook {
    */
   dialledBy(id: string): PeerOptions | null {
     const peer = this.#learnedPeers.get(id);
-    this.#closed.delete(id);
-    return peer === undefined ? null : this.#options.linkTo(peer);
+    this.#undialledPeers.delete(id);
+    return peer === undefined ? null : this.#options.linkOptionsFor(peer);
   }
 
   /** Notes the address that a host or an operator gave, and opens the link to that host. */
@@ -152,23 +166,28 @@ export class PeerBook {
 
   /** Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. */
   updateHosts(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
-    const changed = hosts.filter(({ host: id, address, seat }) => {
+    const changedHosts = hosts.filter(({ host: id, address, seat }) => {
       // The log has an empty address for a host that has not announced one.
-      const at = addressForm.read(address) ?? this.#learnedPeers.get(id);
+      const knownAddress = addressForm.read(address) ?? this.#learnedPeers.get(id);
       return (
-        at !== undefined &&
-        this.#recordAddress({ id, host: at.host, port: at.port, isSeated: seat !== 'none' })
+        knownAddress !== undefined &&
+        this.#recordAddress({
+          id,
+          host: knownAddress.host,
+          port: knownAddress.port,
+          isSeated: seat !== 'none',
+        })
       );
     });
     for (const id of [...this.#learnedPeers.keys()].filter(wereDismissed)) this.forget(id);
-    if (!this.isLarge) for (const id of [...this.#closed]) this.open(id);
-    if (changed.length > 0) this.#store();
+    if (!this.isLarge) for (const id of [...this.#undialledPeers]) this.open(id);
+    if (changedHosts.length > 0) this.#store();
   }
 
   forget(id: string): void {
     this.#learnedPeers.delete(id);
-    this.#closed.delete(id);
-    this.#links?.transport.tell({ type: 'dismiss', peer: id });
+    this.#undialledPeers.delete(id);
+    this.#listeningTransport?.transport.tell({ type: 'dismiss', peer: id });
     this.#store();
   }
 
@@ -183,14 +202,18 @@ export class PeerBook {
     if (knownPeer?.host === host && knownPeer.port === port && knownPeer.isSeated === isSeated)
       return false;
     this.#learnedPeers.set(id, peer);
-    if (knownPeer === undefined) this.#closed.add(id);
-    else if (!this.#closed.has(id)) this.#addToTransport(id);
+    if (knownPeer === undefined) this.#undialledPeers.add(id);
+    else if (!this.#undialledPeers.has(id)) this.#addToTransport(id);
     return true;
   }
 
   #addToTransport(id: string): void {
     const peer = this.#learnedPeers.get(id);
-    if (peer) this.#links?.transport.tell({ type: 'meet', peer: this.#options.linkTo(peer) });
+    if (peer)
+      this.#listeningTransport?.transport.tell({
+        type: 'meet',
+        peer: this.#options.linkOptionsFor(peer),
+      });
   }
 
   /**
@@ -198,18 +221,18 @@ export class PeerBook {
    * peers.
    */
   call(address: HostPort, done: Completion<string>): void {
-    const links = this.#links;
-    if (links === null || isAnyAddress(links.own.host))
-      return done(failed(noReachableAddressError(links?.own)));
-    const called: Completion<string> = (outcome) => {
+    const links = this.#listeningTransport;
+    if (links === null || isWildcardAddress(links.ownAddress.host))
+      return done(failed(noReachableAddressError(links?.ownAddress)));
+    const onAnnounced: Completion<string> = (outcome) => {
       if (outcome.ok) this.learnedPeers(outcome.value, address);
       done(outcome);
     };
     const tellResult = links.transport.tell({
       type: 'call',
       address,
-      own: links.own,
-      done: called,
+      ownAddress: links.ownAddress,
+      done: onAnnounced,
     });
     if (tellResult !== 'accepted')
       done(
@@ -225,19 +248,19 @@ export class PeerBook {
     const bytes = new TextEncoder().encode(JSON.stringify([...this.#learnedPeers.values()]));
     // A lost write is harmless: after a restart, addresses are learned again from the replicated
     // log or when a peer announces itself.
-    this.#options.storage.put(KEY, bytes, () => {});
+    this.#options.storage.put(LEARNED_PEERS_KEY, bytes, () => {});
   }
 }
 
-export function readPeers(storage: Storage, done: Completion<readonly PeerAddress[]>): void {
+export function readLearnedPeers(storage: Storage, done: Completion<readonly PeerAddress[]>): void {
   storage.list('peers/', (listing) => {
     if (!listing.ok) return done(listing);
-    const record = listing.value.find(({ key }) => key === KEY);
-    done(succeeded(record === undefined ? [] : parse(record.value)));
+    const record = listing.value.find(({ key }) => key === LEARNED_PEERS_KEY);
+    done(succeeded(record === undefined ? [] : parseStoredPeers(record.value)));
   });
 }
 
-function parse(bytes: Uint8Array): readonly PeerAddress[] {
+function parseStoredPeers(bytes: Uint8Array): readonly PeerAddress[] {
   try {
     const list: unknown = JSON.parse(new TextDecoder().decode(bytes));
     return Array.isArray(list) ? list.filter(isPeer) : [];
@@ -252,7 +275,7 @@ function isPeer(value: unknown): value is PeerAddress {
 }
 
 /** Whether `host` is a wildcard listen address, which peers cannot dial. */
-export function isAnyAddress(host: string): boolean {
+export function isWildcardAddress(host: string): boolean {
   return host === '0.0.0.0' || host === '::' || host === '';
 }
 

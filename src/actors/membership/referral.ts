@@ -19,7 +19,7 @@ export function referralFor(
   const voters = peers.list().filter(({ id }) => hosts.get(id)?.seat === 'voter');
   const voter =
     voters.find(({ id }) => view.links.has(id)) ??
-    voters.find(({ id }) => (view.unhealthy.get(id) ?? 'alive') === 'alive');
+    voters.find(({ id }) => (view.unhealthyHosts.get(id) ?? 'alive') === 'alive');
   return voter === undefined ? null : { host: voter.host, port: voter.port };
 }
 

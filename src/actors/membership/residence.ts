@@ -7,20 +7,20 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import { missedRecovery } from '../../protocols/recovery/record.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import { isAnyAddress, type PeerBook } from './peers.ts';
+import { isWildcardAddress, type PeerBook } from './peers.ts';
 
-export interface ResidenceDependencies {
+export interface AddressSyncDependencies {
   readonly self: string;
   readonly log: AppliedLog;
   readonly ownership: Ownership;
   readonly peers: PeerBook;
 }
 
-export class Residence {
-  readonly #dependencies: ResidenceDependencies;
+export class HostAddressSync {
+  readonly #dependencies: AddressSyncDependencies;
   #proposedAddress = '';
 
-  constructor(dependencies: ResidenceDependencies) {
+  constructor(dependencies: AddressSyncDependencies) {
     this.#dependencies = dependencies;
     dependencies.log.hostListeners.push(() => this.syncAddresses());
     dependencies.log.voterListeners.push(() => this.syncAddresses());
@@ -40,7 +40,7 @@ export class Residence {
     peers.updateHosts(hosts.list(), (host) => hosts.wasDismissed(host) && !isNeeded(host));
     const { own } = peers;
     const ownHostRecord = hosts.get(self);
-    if (own === null || ownHostRecord === null || isAnyAddress(own.host)) return;
+    if (own === null || ownHostRecord === null || isWildcardAddress(own.host)) return;
     const address = formatAddress(own);
     if (ownHostRecord.address === address || this.#proposedAddress === address) return;
     this.#proposedAddress = address;

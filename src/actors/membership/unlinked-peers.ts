@@ -6,9 +6,9 @@ import { missedRecovery } from '../../protocols/recovery/record.ts';
 import type { LinkNeedsDependencies } from './link-needs.ts';
 
 /** How long to remember a silent peer that is not a member. Well above the `host join` timeout. */
-const TIMEOUT_US = 60_000_000;
+const FORGET_PEER_AFTER_US = 60_000_000;
 
-export class UnlinkedPeers {
+export class NonMemberPeerExpiry {
   readonly #dependencies: LinkNeedsDependencies;
   /** When each of these peers was first seen without a link. */
   #unlinkedSinceUs = new Map<string, number>();
@@ -36,7 +36,7 @@ export class UnlinkedPeers {
       unlinked.map(({ id }) => [id, this.#unlinkedSinceUs.get(id) ?? nowUs]),
     );
     return [...this.#unlinkedSinceUs].flatMap(([id, sinceUs]) =>
-      nowUs - sinceUs >= TIMEOUT_US ? [id] : [],
+      nowUs - sinceUs >= FORGET_PEER_AFTER_US ? [id] : [],
     );
   }
 }

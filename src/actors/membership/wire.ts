@@ -1,16 +1,16 @@
 /** Encodes and decodes SWIM messages. All validation of a peer's message happens here. */
 import { dwcp } from '#wire';
-import type { Health, MembershipMessage, Statement } from '../../protocols/membership/types.ts';
+import type { Health, MembershipMessage, MemberUpdate } from '../../protocols/membership/types.ts';
 import { nodeId } from '../../util/input/name.ts';
 
 const PROOF_BYTES_MAX = 8 * 1024;
-const HEALTH: readonly Health[] = ['alive', 'suspect', 'dead'];
+const HEALTH_BY_WIRE_VALUE: readonly Health[] = ['alive', 'suspect', 'dead'];
 
 export function encodeMembership(message: MembershipMessage): Uint8Array {
   const { incarnation, proof, digest, statements } = message;
   const wireStatements = statements.map(({ health, ...rest }) => ({
     ...rest,
-    health: HEALTH.indexOf(health),
+    health: HEALTH_BY_WIRE_VALUE.indexOf(health),
   }));
   const wire = {
     incarnation,
@@ -49,35 +49,37 @@ export function decodeMembership(body: Uint8Array): MembershipMessage | null {
   const statements = (wire.statements ?? []).map(statementFromWire);
   const incarnation = wire.incarnation ?? 0;
   const validStatements = statements.filter((statement) => statement !== null);
-  if (validStatements.length < statements.length || !isCount(incarnation)) return null;
-  const head = {
+  if (validStatements.length < statements.length || !isSafeCounter(incarnation)) return null;
+  const commonFields = {
     incarnation,
     proof: proofFromWire(wire.proof),
     digest: wire.digest ?? 0,
     statements: validStatements,
   };
   const { ping, ack, ask, asked, news: message, table } = wire;
-  if (message) return { type: 'news', ...head };
-  if (table) return { type: 'table', wantsAnswer: table.wantsAnswer ?? false, ...head };
+  if (message) return { type: 'news', ...commonFields };
+  if (table) return { type: 'table', wantsAnswer: table.wantsAnswer ?? false, ...commonFields };
   const sequence = (ping ?? ack ?? ask ?? asked)?.sequence ?? 0;
-  if (!isCount(sequence)) return null;
-  if (asked) return { type: 'asked', sequence, ...head };
+  if (!isSafeCounter(sequence)) return null;
+  if (asked) return { type: 'asked', sequence, ...commonFields };
   if (ask)
-    return isName(ask.member) ? { type: 'ask', sequence, member: ask.member, ...head } : null;
+    return isValidHostName(ask.member)
+      ? { type: 'ask', sequence, member: ask.member, ...commonFields }
+      : null;
   const origin = (ping ?? ack)?.origin || null;
-  if (origin !== null && !isName(origin)) return null;
-  if (ping) return { type: 'ping', sequence, origin, ...head };
-  return ack ? { type: 'ack', sequence, origin, ...head } : null;
+  if (origin !== null && !isValidHostName(origin)) return null;
+  if (ping) return { type: 'ping', sequence, origin, ...commonFields };
+  return ack ? { type: 'ack', sequence, origin, ...commonFields } : null;
 }
 
-function statementFromWire(wire: dwcp.IMemberStatement): Statement | null {
+function statementFromWire(wire: dwcp.IMemberStatement): MemberUpdate | null {
   const { member, accuser } = wire;
-  const health = HEALTH[wire.health ?? 0];
+  const health = HEALTH_BY_WIRE_VALUE[wire.health ?? 0];
   const incarnation = wire.incarnation ?? 0;
-  if (!isName(member) || health === undefined || !isCount(incarnation)) return null;
+  if (!isValidHostName(member) || health === undefined || !isSafeCounter(incarnation)) return null;
   const statement = { member, health, incarnation, proof: proofFromWire(wire.proof) };
   if (!accuser) return statement;
-  return isName(accuser) ? { ...statement, accuser } : null;
+  return isValidHostName(accuser) ? { ...statement, accuser } : null;
 }
 
 /** Copies the bytes, because a subarray would keep its whole frame in memory. */
@@ -96,11 +98,11 @@ export function tryDecode<T>(type: { decode(bytes: Uint8Array): T }, bytes: Uint
   }
 }
 
-export function isName(text: string | null | undefined): text is string {
+export function isValidHostName(text: string | null | undefined): text is string {
   return text !== null && text !== undefined && nodeId.read(text) !== null;
 }
 
 /** Whether `value` is a counter that can still be incremented safely. */
-export function isCount(value: number): boolean {
+export function isSafeCounter(value: number): boolean {
   return Number.isSafeInteger(value + 1) && value >= 0;
 }

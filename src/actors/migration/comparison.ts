@@ -2,19 +2,19 @@
 import type { MigrationReceipt } from '../../api.ts';
 import type { Verification } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
-import { verdictOf } from '../../protocols/migration/verdict.ts';
+import { equalityVerdictOf } from '../../protocols/migration/verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-type Comparison = Pick<
+type VerificationSummary = Pick<
   MigrationReceipt,
   'comparedPages' | 'differentPages' | 'verified' | 'unverifiedReason' | 'comparison'
 >;
 
-export function comparisonOf(
+export function summarizeVerification(
   parameters: MigrationParameters,
   verification: Verification | null,
   isPostcopy: boolean,
-): Comparison {
+): VerificationSummary {
   if (verification === null) {
     const unverifiedReason = reasonNotCompared(parameters, isPostcopy);
     return {
@@ -26,15 +26,15 @@ export function comparisonOf(
     };
   }
   const { comparedPages, differentPages, complete, isKeyed, cutShortBy } = verification;
-  const verified = verdictOf(differentPages, complete);
+  const verified = equalityVerdictOf(differentPages, complete);
   const cause = cutShortBy === null ? '' : `: ${cutShortBy}`;
-  const cutShort = `${comparedPages === 0 ? 'no' : `only ${comparedPages}`} pages were compared${cause}`;
+  const incompleteReason = `${comparedPages === 0 ? 'no' : `only ${comparedPages}`} pages were compared${cause}`;
   const method = isKeyed ? 'keyed' : 'crc32c';
   return {
     comparedPages,
     differentPages,
     verified,
-    unverifiedReason: verified === null ? cutShort : null,
+    unverifiedReason: verified === null ? incompleteReason : null,
     comparison: comparedPages === 0 ? null : method,
   };
 }
@@ -52,11 +52,12 @@ function reasonNotCompared({ verify }: MigrationParameters, isPostcopy: boolean)
 export function mismatchErrorOf(receipt: MigrationReceipt): DwcpError | null {
   const { guest, from, to, differentPages, comparedPages, disks } = receipt;
   if (differentPages === 0) return null;
-  const damaged = disks.filter(({ verified }) => verified === false).map(({ name }) => name);
-  const where = damaged.length === 0 ? 'in its memory' : `at least on disk ${damaged.join(', ')}`;
+  const damagedDisks = disks.filter(({ verified }) => verified === false).map(({ name }) => name);
+  const where =
+    damagedDisks.length === 0 ? 'in its memory' : `at least on disk ${damagedDisks.join(', ')}`;
   const what = `"${guest}" now runs on ${to}, but ${differentPages} of ${comparedPages} compared pages differ from what it had on ${from}, ${where}`;
   const remedy =
-    damaged.length === 0
+    damagedDisks.length === 0
       ? 'Restart the VM and check its data.'
       : `Stop the VM and check its file systems. The images from before the switchover are still on ${from}.`;
   return new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what, {

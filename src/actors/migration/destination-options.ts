@@ -2,8 +2,8 @@
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
 import type { Preparations } from '../../ports/preparations.ts';
 import type {
-  DestinationBeginning,
   DestinationResult,
+  DestinationStartCause,
 } from '../../protocols/migration/destination.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { SessionDependencies, SessionLink, SessionStatus } from './shell.ts';
@@ -11,12 +11,12 @@ import type { SessionDependencies, SessionLink, SessionStatus } from './shell.ts
 export interface DestinationSpec {
   readonly migrationId: string;
   readonly from: string;
-  readonly begin: DestinationBeginning;
+  readonly begin: DestinationStartCause;
   /**
    * When a migration is recovered after an agent restart: the process of the fully or partly
    * received VM, if it is still alive. Otherwise null.
    */
-  readonly arrived: Guest | null;
+  readonly recoveredGuest: Guest | null;
 }
 
 export interface DestinationSessionOptions extends DestinationSpec, SessionDependencies {
@@ -25,8 +25,8 @@ export interface DestinationSessionOptions extends DestinationSpec, SessionDepen
   /** A function, because a recovered migration is older than the embedder's services. */
   readonly preparations: () => Preparations;
   readonly link: SessionLink | null;
-  readonly publish: (status: SessionStatus) => void;
+  readonly publishStatus: (status: SessionStatus) => void;
   /** Called when this host has become the VM's owner, so that the node starts managing the VM. */
-  readonly received: (guest: Guest, epoch: number, state: GuestState) => void;
-  readonly finished: Completion<DestinationResult>;
+  readonly onGuestReceived: (guest: Guest, epoch: number, state: GuestState) => void;
+  readonly onFinished: Completion<DestinationResult>;
 }

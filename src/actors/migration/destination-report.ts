@@ -9,15 +9,15 @@ import {
 import type { MigrationMessage } from '../../protocols/migration/types.ts';
 import { faultOf } from '../view/view.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
-import { DESTINATION_PHASES, finalPhase, NO_TRANSFER } from './progress.ts';
+import { EMPTY_TRANSFER_PROGRESS, finalPhase, PUBLIC_PHASE_OF_DESTINATION } from './progress.ts';
 import type { SessionStatus } from './shell.ts';
 
 type RoundDone = MigrationMessage & { type: 'roundDone' };
 
-export class DestinationReport {
+export class DestinationStatusBuilder {
   readonly #options: DestinationSessionOptions;
   readonly #machine: DestinationMachine;
-  #last: RoundDone | null = null;
+  #lastRoundReport: RoundDone | null = null;
 
   constructor(options: DestinationSessionOptions, machine: DestinationMachine) {
     this.#options = options;
@@ -29,22 +29,22 @@ export class DestinationReport {
   }
 
   roundDone(message: RoundDone): void {
-    this.#last = message;
+    this.#lastRoundReport = message;
   }
 
   status(result: DestinationResult | null, isLinked: boolean): SessionStatus {
     const { migrationId, from, to, begin } = this.#options;
     const { phase, reason, failure } = this.#machine;
-    const { round = 0, remainingBytes = 0 } = this.#last ?? {};
+    const { round = 0, remainingBytes = 0 } = this.#lastRoundReport ?? {};
     return {
-      ...NO_TRANSFER,
+      ...EMPTY_TRANSFER_PROGRESS,
       remainingBytes,
       migrationId,
       guest: vmNameAndEpoch(begin).guestName,
       from,
       to,
       side: 'destination',
-      phase: result === null ? DESTINATION_PHASES[phase] : finalPhase(result),
+      phase: result === null ? PUBLIC_PHASE_OF_DESTINATION[phase] : finalPhase(result),
       round,
       totalBytes: initialParameters(begin)?.memoryBytes ?? 0,
       goodputBytesPerSec: 0,
@@ -61,7 +61,7 @@ export class DestinationReport {
     const { phase } = this.#machine;
     if (!this.isHeld || phase === 'discarding' || phase === 'finished') return null;
     const isCuttingOver = phase !== 'preparing' && phase !== 'receiving';
-    const reportedDowntimeMs = this.#last?.heldDowntimeMs ?? null;
+    const reportedDowntimeMs = this.#lastRoundReport?.heldDowntimeMs ?? null;
     const isHolding = phase === 'receiving' && reportedDowntimeMs !== null;
     const downtimeMs = isHolding && isLinked ? reportedDowntimeMs : null;
     return { isHolding, downtimeMs, cutoverAt, isCuttingOver, problem: null };

@@ -20,25 +20,28 @@ import {
   type DestinationResult,
   vmNameAndEpoch,
 } from '../../protocols/migration/destination.ts';
-import { ReturnLog, type ReturnPiece } from '../../protocols/migration/return-log.ts';
+import {
+  type ReturnPathPiece,
+  ReturnPathSendBuffer,
+} from '../../protocols/migration/return-log.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
-import { DestinationReport } from './destination-report.ts';
+import { DestinationStatusBuilder } from './destination-report.ts';
 import { EmbedderPreparation } from './embedder-preparation.ts';
-import { recheck, resumeRecoveredGuest } from './guest-operations.ts';
+import { recheckIncoming, resumeRecoveredGuest } from './guest-operations.ts';
 import { deferUntilWritable } from './handover.ts';
 import { OpenMigrationSide } from './open-side.ts';
-import { descriptionOf } from './parameters.ts';
+import { guestDescriptionOf } from './parameters.ts';
 import {
+  missedQemuStartError,
   notReattachableError,
-  replacementLostError,
   returnPathStalledError,
 } from './session-errors.ts';
 import {
-  MigrationShell,
+  MigrationEffectRunner,
   type SessionCommand,
   type SessionLinkEvent,
   tooLateToCancelError,
@@ -49,9 +52,9 @@ export type DestinationMessage =
   | SessionCommand
   | { readonly type: 'input'; readonly input: DestinationInput }
   | { readonly type: 'incoming'; readonly outcome: Outcome<IncomingGuest> }
-  | ArrivedMessage;
+  | GuestArrivedMessage;
 
-interface ArrivedMessage {
+interface GuestArrivedMessage {
   readonly type: 'running';
   readonly outcome: Outcome<Guest>;
   readonly state: GuestState;
@@ -62,8 +65,8 @@ type Context = ActorContext<DestinationMessage>;
 export class DestinationSession {
   readonly #options: DestinationSessionOptions;
   readonly #machine: DestinationMachine;
-  readonly #shell: MigrationShell<DestinationMessage>;
-  readonly #end: OpenMigrationSide;
+  readonly #shell: MigrationEffectRunner<DestinationMessage>;
+  readonly #openSide: OpenMigrationSide;
   readonly #embedderPreparation: EmbedderPreparation;
   #incoming: IncomingGuest | null = null;
   /** The VM process recovered after an agent restart, until `#incoming` takes it over. */
@@ -72,22 +75,28 @@ export class DestinationSession {
    * The bytes that the destination QEMU sent back to the source (QEMU's return path), kept for
    * retransmission until they are acknowledged. Each new QEMU process gets a new buffer.
    */
-  #returnLog = new ReturnLog();
-  readonly #report: DestinationReport;
-  #received: Guest | null = null;
+  #returnPathBuffer = new ReturnPathSendBuffer();
+  readonly #statusBuilder: DestinationStatusBuilder;
+  #receivedGuest: Guest | null = null;
   #isFinished = false;
 
   constructor(options: DestinationSessionOptions, context: Context) {
     const { migrationId, from, to, begin, link } = options;
     this.#options = options;
-    this.#recoveredGuest = options.arrived;
-    this.#end = new OpenMigrationSide(options.arrived);
-    this.#shell = new MigrationShell(migrationId, link, options);
+    this.#recoveredGuest = options.recoveredGuest;
+    this.#openSide = new OpenMigrationSide(options.recoveredGuest);
+    this.#shell = new MigrationEffectRunner(migrationId, link, options);
     this.#embedderPreparation = new EmbedderPreparation(options);
     const { needsPreparation } = this.#embedderPreparation;
-    const machine = { migrationId, self: to, from, begin, needsPreparation };
+    const machine = {
+      migrationId,
+      self: to,
+      from,
+      startCause: begin,
+      needsEmbedderPreparation: needsPreparation,
+    };
     this.#machine = new DestinationMachine(machine);
-    this.#report = new DestinationReport(options, this.#machine);
+    this.#statusBuilder = new DestinationStatusBuilder(options, this.#machine);
     this.#step({ type: 'start' }, context);
     // Pass in the VM's current ownership, because the migration's `prepare` entry in the replicated
     // log may have been applied before this session existed.
@@ -97,7 +106,7 @@ export class DestinationSession {
 
   stopped(): void {
     this.#embedderPreparation.end();
-    if (!this.#isFinished) this.#end.detach();
+    if (!this.#isFinished) this.#openSide.detach();
   }
 
   receive(message: DestinationMessage, context: Context): void {
@@ -154,10 +163,10 @@ export class DestinationSession {
     const input = this.#shell.translate(event);
     if (input === null) return;
     if (input.type === 'message' && input.message.type === 'roundDone') {
-      this.#report.roundDone(input.message);
+      this.#statusBuilder.roundDone(input.message);
       this.#publish(null, context);
     }
-    if (input.type === 'linkDown' && this.#report.isHeld) this.#publish(null, context);
+    if (input.type === 'linkDown' && this.#statusBuilder.isHeld) this.#publish(null, context);
     this.#step(input, context);
   }
 
@@ -166,7 +175,7 @@ export class DestinationSession {
    * the source reconnects (`reattach`). The source sends its acknowledgement first.
    */
   #onReturnPath({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
-    if (returnTaken && !this.#returnLog.acknowledge(returnTaken.bytes ?? 0)) {
+    if (returnTaken && !this.#returnPathBuffer.acknowledge(returnTaken.bytes ?? 0)) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',
         `protocol error in a migration: the source ${this.#options.from} acknowledged more bytes than the destination QEMU of "${this.#guestName}" had sent back to it`,
@@ -175,17 +184,17 @@ export class DestinationSession {
       return this.#step({ type: 'incomingFailed', error }, context);
     }
     if (!reattach) return;
-    for (const piece of this.#returnLog.unacknowledgedPieces())
+    for (const piece of this.#returnPathBuffer.unacknowledgedPieces())
       context.effect(() => this.#sendReturn(piece));
   }
 
   #sendReturnBytes(data: Uint8Array): boolean {
-    const piece = this.#returnLog.append(data);
+    const piece = this.#returnPathBuffer.append(data);
     if (piece !== null) this.#sendReturn(piece);
     return piece !== null;
   }
 
-  #sendReturn(piece: ReturnPiece): void {
+  #sendReturn(piece: ReturnPathPiece): void {
     const { migrationId } = this.#options;
     const path = sessionPath(migrationId);
     const returnBytes = { migrationId, ...piece };
@@ -201,15 +210,16 @@ export class DestinationSession {
     this.#step({ type: 'prepared', outcome }, context);
   }
 
-  #onRunning({ outcome, state }: ArrivedMessage, context: Context): void {
+  #onRunning({ outcome, state }: GuestArrivedMessage, context: Context): void {
     const { epoch } = this.#machine;
-    if (outcome.ok) this.#received = outcome.value;
+    if (outcome.ok) this.#receivedGuest = outcome.value;
     const reference: Outcome<GuestReference> = outcome.ok
       ? succeeded(outcome.value.reference)
       : failed(outcome.error);
     this.#step({ type: 'resumed', outcome: reference }, context);
     // Only now, so that the news for the source does not wait for the node's work.
-    if (outcome.ok) context.effect(() => this.#options.received(outcome.value, epoch, state));
+    if (outcome.ok)
+      context.effect(() => this.#options.onGuestReceived(outcome.value, epoch, state));
   }
 
   #step(input: DestinationInput, context: Context): void {
@@ -247,7 +257,7 @@ export class DestinationSession {
         const done = context.completion<void>((outcome) =>
           toInput({ ...effect, type: 'rechecked', outcome }),
         );
-        return context.effect(() => recheck(requirePrepared(incoming), done));
+        return context.effect(() => recheckIncoming(requirePrepared(incoming), done));
       }
       case 'load': {
         const done = context.completion<void>((outcome) => toInput({ type: 'loaded', outcome }));
@@ -264,7 +274,7 @@ export class DestinationSession {
         return context.effect(() => requirePrepared(incoming).discard(done));
       }
       case 'abandonStart':
-        return context.effect(() => effect.slow.abandon?.());
+        return context.effect(() => effect.slowProcess.abandon?.());
       case 'digests': {
         const { firstPage, pageCount } = effect;
         const done = context.completion<Digests>((outcome) =>
@@ -281,7 +291,7 @@ export class DestinationSession {
 
   #prepare(parameters: MigrationParameters, context: Context): void {
     const { hypervisor } = this.#options;
-    this.#returnLog = new ReturnLog();
+    this.#returnPathBuffer = new ReturnPathSendBuffer();
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(parameters, context);
     if (hypervisor === null || options === null) {
@@ -292,7 +302,7 @@ export class DestinationSession {
       );
       return context.effect(() => done(failed(error)));
     }
-    context.effect(() => hypervisor.prepareIncoming(options, this.#end.opening(done)));
+    context.effect(() => hypervisor.prepareIncoming(options, this.#openSide.opening(done)));
   }
 
   /** Reopens an interrupted migration. The old receiver is closed first, to stop late writes. */
@@ -302,10 +312,10 @@ export class DestinationSession {
     const resume = (guest: Guest): void => {
       const { hypervisor } = this.#options;
       if (hypervisor === null || options === null) return done(failed(notReattachableError()));
-      const opening = this.#end.opening(done);
-      if (guest.resumeIncoming !== undefined) return guest.resumeIncoming(options, opening);
-      this.#returnLog = new ReturnLog();
-      hypervisor.prepareIncoming({ ...options, former: guest }, opening);
+      const onOpened = this.#openSide.opening(done);
+      if (guest.resumeIncoming !== undefined) return guest.resumeIncoming(options, onOpened);
+      this.#returnPathBuffer = new ReturnPathSendBuffer();
+      hypervisor.prepareIncoming({ ...options, former: guest }, onOpened);
     };
     const recoveredGuest = this.#recoveredGuest;
     if (recoveredGuest !== null) return context.effect(() => resume(recoveredGuest));
@@ -323,8 +333,8 @@ export class DestinationSession {
     const tell = context.listener<DestinationInput>(toInput);
     // Fail the migration if our mailbox refuses news of a process, because the stored record of the
     // incoming VM would otherwise name none, or a dead one.
-    const onProcess = (input: DestinationInput): void => {
-      if (tell(input) !== 'accepted') void onFailure(replacementLostError());
+    const reportProcessChange = (input: DestinationInput): void => {
+      if (tell(input) !== 'accepted') void onFailure(missedQemuStartError());
     };
     const link = this.#shell.link;
     if (link === null) return null;
@@ -336,12 +346,13 @@ export class DestinationSession {
       verify,
       digestKey,
       link: link.bulk,
-      description: descriptionOf(parameters, this.#options),
+      description: guestDescriptionOf(parameters, this.#options),
       mayPostcopy: parameters.allowPostcopy,
       onFailure: (error) => void onFailure(error),
-      onProgress: (slow) => void tell({ type: 'incomingProgress', slow }),
-      onStarted: (reference) => onProcess({ type: 'incomingStarted', reference }),
-      onReplaced: (reference, reason) => onProcess({ type: 'incomingReplaced', reference, reason }),
+      onProgress: (slowProcess) => void tell({ type: 'incomingProgress', slowProcess }),
+      onStarted: (reference) => reportProcessChange({ type: 'incomingStarted', reference }),
+      onReplaced: (reference, reason) =>
+        reportProcessChange({ type: 'incomingReplaced', reference, reason }),
       onReturn: (data) => {
         if (!this.#sendReturnBytes(data)) void onFailure(returnPathStalledError());
       },
@@ -390,15 +401,15 @@ export class DestinationSession {
 
   #finish(result: DestinationResult, context: Context): void {
     this.#isFinished = true;
-    context.effect(() => this.#received?.handover?.ended());
+    context.effect(() => this.#receivedGuest?.handover?.ended());
     this.#publish(result, context);
-    context.effect(() => this.#options.finished(succeeded(result)));
+    context.effect(() => this.#options.onFinished(succeeded(result)));
     context.stop(context.self);
   }
 
   #publish(result: DestinationResult | null, context: Context): void {
-    const status = this.#report.status(result, this.#shell.link !== null);
-    context.effect(() => this.#options.publish(status));
+    const status = this.#statusBuilder.status(result, this.#shell.link !== null);
+    context.effect(() => this.#options.publishStatus(status));
   }
 }
 

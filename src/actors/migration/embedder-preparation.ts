@@ -5,7 +5,7 @@ import type { DestinationSessionOptions } from './destination-options.ts';
 
 export class EmbedderPreparation {
   readonly #options: DestinationSessionOptions;
-  #end: () => void = () => {};
+  #endPreparation: () => void = () => {};
 
   constructor(options: DestinationSessionOptions) {
     this.#options = options;
@@ -18,15 +18,19 @@ export class EmbedderPreparation {
     const done = context.completion<void>((outcome) =>
       toMessage({ type: 'programAnswered', outcome }),
     );
-    const waits = context.listener<null>(() => toMessage({ type: 'incomingProgress' }));
-    const request = { vm: vmNameAndEpoch(begin).guestName, from, onWait: () => void waits(null) };
+    const reportWaiting = context.listener<null>(() => toMessage({ type: 'incomingProgress' }));
+    const request = {
+      vm: vmNameAndEpoch(begin).guestName,
+      from,
+      onWait: () => void reportWaiting(null),
+    };
     context.effect(() => {
-      this.#end = preparations().prepare(request, done);
+      this.#endPreparation = preparations().prepare(request, done);
     });
   }
 
   /** The migration is over, or is being given up. */
   end(): void {
-    this.#end();
+    this.#endPreparation();
   }
 }

@@ -8,7 +8,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import type { ActorContext } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
-import { checkSource } from './handover.ts';
+import { preflightGuestAndStorage } from './handover.ts';
 import { decodeFreezeRecord } from './records.ts';
 import { fixedProfileError, postcopyInterruptedError, sourceGoneError } from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
@@ -23,9 +23,12 @@ export function preflight(
   const { verify, disks = [], launchJson, allowPostcopy } = parameters;
   if (guest === null) return done(failed(sourceGoneError(parameters.guestName)));
   const check = (): void =>
-    checkSource(guest, { verify, disks, launchJson, allowPostcopy, isRepeat }, done);
+    preflightGuestAndStorage(guest, { verify, disks, launchJson, allowPostcopy, isRepeat }, done);
   if (isRepeat) check();
-  else forgetEarlierSwitchovers(options, (forgotten) => (forgotten.ok ? check() : done(forgotten)));
+  else
+    forgetEarlierSwitchovers(options, (cleanupOutcome) =>
+      cleanupOutcome.ok ? check() : done(cleanupOutcome),
+    );
 }
 
 /**
@@ -48,7 +51,7 @@ function forgetEarlierSwitchovers(
 }
 
 /** The previous agent may have resumed the VM, and then failed to delete the switchover's record. */
-export function checkIfRunning(
+export function reportIfGuestRunning(
   { guest }: SourceSessionOptions,
   context: Pick<ActorContext<{ type: 'input'; input: SourceInput }>, 'effect' | 'listener'>,
 ): void {
@@ -61,7 +64,7 @@ export function checkIfRunning(
   );
 }
 
-export function recheck(incoming: IncomingGuest, done: Completion<void>): void {
+export function recheckIncoming(incoming: IncomingGuest, done: Completion<void>): void {
   if (incoming.recheck === undefined) done(succeeded(undefined));
   else incoming.recheck(done);
 }
@@ -82,17 +85,18 @@ export function applyConvergenceMeasure(
   if (measure.type === 'throttle')
     return context.effect(() => outgoing.throttle(measure.percent, done));
   if (asked?.profile === 'v1') return context.effect(() => done(failed(fixedProfileError())));
-  const press = {
+  const speedUpCommand = {
     type: 'press',
     migrationId: parameters.migrationId,
     what: measure.type,
     done,
   } as const;
-  if (link?.link.tell(press) !== 'accepted') context.effect(() => done(failed(linkDownError(to))));
+  if (link?.link.tell(speedUpCommand) !== 'accepted')
+    context.effect(() => done(failed(linkDownError(to))));
 }
 
 /** Completes the freeze only once the destination has the VM's shared volumes, as far as it can tell. */
-export function withVolumeCheck(
+export function checkVolumesAfterFreeze(
   { volumes, to, terms: parameters }: SourceSessionOptions,
   done: Completion<void>,
 ): Completion<void> {

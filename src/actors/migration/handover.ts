@@ -10,13 +10,17 @@ import type {
 import type { Completion } from '../../util/errors.ts';
 
 /** Fails if the VM or its storage cannot leave this host. */
-export function checkSource(guest: Guest, options: PreflightOptions, done: Completion<void>): void {
+export function preflightGuestAndStorage(
+  guest: Guest,
+  options: PreflightOptions,
+  done: Completion<void>,
+): void {
   guest.preflight(options, (checked) =>
     checked.ok && guest.handover ? guest.handover.check(options, done) : done(checked),
   );
 }
 
-export function openSource(
+export function prepareAndOpenOutgoing(
   guest: Guest,
   parameters: HandoverParameters,
   options: OutgoingOptions,

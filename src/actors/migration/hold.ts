@@ -14,13 +14,13 @@ export function holdStageOf({ hold, phase, isPastNoReturn }: SourceMachine): Hol
 
 /** The requests to cut over that wait for the checks. They all get the same answer. */
 export class PendingCutovers {
-  readonly #waiting: Completion<void>[] = [];
+  readonly #callbacks: Completion<void>[] = [];
 
   add(done: Completion<void>): void {
-    this.#waiting.push(done);
+    this.#callbacks.push(done);
   }
 
   answer(outcome: Outcome<void>, context: Pick<ActorContext<unknown>, 'effect'>): void {
-    for (const done of this.#waiting.splice(0)) context.effect(() => done(outcome));
+    for (const done of this.#callbacks.splice(0)) context.effect(() => done(outcome));
   }
 }

@@ -9,12 +9,12 @@ interface Detachable {
 }
 
 export class OpenMigrationSide {
-  #end: Detachable | null;
+  #detachable: Detachable | null;
   #isDetached = false;
 
-  /** `inherited` is the VM that the session took over after an agent restart. */
-  constructor(inherited: Detachable | null = null) {
-    this.#end = inherited;
+  /** `recoveredGuest` is the VM that the session took over after an agent restart. */
+  constructor(recoveredGuest: Detachable | null = null) {
+    this.#detachable = recoveredGuest;
   }
 
   /**
@@ -23,7 +23,7 @@ export class OpenMigrationSide {
    */
   opening<E extends Detachable>(done: Completion<E>): Completion<E> {
     return (outcome) => {
-      if (outcome.ok) this.#end = outcome.value;
+      if (outcome.ok) this.#detachable = outcome.value;
       if (this.#isDetached) this.detach();
       else done(outcome);
     };
@@ -31,7 +31,7 @@ export class OpenMigrationSide {
 
   detach(): void {
     this.#isDetached = true;
-    this.#end?.detach?.();
-    this.#end = null;
+    this.#detachable?.detach?.();
+    this.#detachable = null;
   }
 }

@@ -3,10 +3,10 @@
  * the VM's description and the host's defaults.
  */
 import type { MigrateOptions } from '../../api.ts';
-import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
+import { ABILITIES_BY_GUEST_KIND, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import {
-  JSON_BYTES_MAX,
+  JSON_FIELD_BYTES_MAX,
   type MigrationParameters,
   RESUME_GRACE_MS_MAX,
 } from '../../protocols/migration/types.ts';
@@ -46,12 +46,13 @@ export function buildMigrationParameters(
   host: Pick<MigrationHostSettings, 'allowPostcopy' | 'resumeGraceMs'>,
 ): Outcome<MigrationParameters> {
   const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = description;
-  const unfit = postcopyRefusal(kind, options, disks.length > 0);
+  const postcopyError = postcopyRefusal(kind, options, disks.length > 0);
   // Fail only if the operator explicitly asked for post-copy. As the host's default it is simply
   // skipped.
-  if (unfit !== null && options.allowPostcopy === true) return failed(unfit);
+  if (postcopyError !== null && options.allowPostcopy === true) return failed(postcopyError);
   const launchJson = JSON.stringify(launch);
-  if (launchJson.length > JSON_BYTES_MAX) return failed(tooLargeError(description, launchJson));
+  if (launchJson.length > JSON_FIELD_BYTES_MAX)
+    return failed(launchConfigTooLargeError(description, launchJson));
   return succeeded({
     ...name,
     guestName: description.name,
@@ -63,7 +64,7 @@ export function buildMigrationParameters(
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
     resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : host.resumeGraceMs,
     verify: options.verify ?? 'after',
-    allowPostcopy: unfit === null && (options.allowPostcopy ?? host.allowPostcopy ?? false),
+    allowPostcopy: postcopyError === null && (options.allowPostcopy ?? host.allowPostcopy ?? false),
     ...(disks.length === 0 ? {} : { disks }),
     ...(options.hold ? { isHeld: true } : {}),
     ...(options.hold && options.cutoverAt ? { cutoverAt: options.cutoverAt } : {}),
@@ -74,7 +75,7 @@ export function buildMigrationParameters(
  * The size of the VM's memory plus the used part of its disks, which is the most that the first
  * pre-copy round can send.
  */
-export function bytesOf({ memoryBytes, disks = [] }: MigrationParameters): number {
+export function firstRoundBytesOf({ memoryBytes, disks = [] }: MigrationParameters): number {
   return disks.reduce((sum, { usedBytes }) => sum + usedBytes, memoryBytes);
 }
 
@@ -82,7 +83,7 @@ export function bytesOf({ memoryBytes, disks = [] }: MigrationParameters): numbe
  * Rebuilds the VM's description on the destination, from the migration parameters that the source
  * sent.
  */
-export function descriptionOf(
+export function guestDescriptionOf(
   parameters: MigrationParameters,
   { volumes }: Pick<MigrationHostSettings, 'volumes'>,
 ): GuestDescription {
@@ -101,8 +102,11 @@ export function descriptionOf(
   };
 }
 
-function tooLargeError({ name, kind }: GuestDescription, launchJson: string): DwcpError {
-  const [size, limit] = [Math.ceil(launchJson.length / 1024), JSON_BYTES_MAX / 1024];
+function launchConfigTooLargeError(
+  { name, kind }: GuestDescription,
+  launchJson: string,
+): DwcpError {
+  const [size, limit] = [Math.ceil(launchJson.length / 1024), JSON_FIELD_BYTES_MAX / 1024];
   const what = `the configuration of "${name}" takes ${size} KiB, and a migration carries at most ${limit} KiB`;
   const hint =
     kind === 'libvirt'
@@ -122,7 +126,7 @@ function postcopyRefusal(
       hint: 'Omit --allow-postcopy, or put the disks on shared storage.',
     });
   }
-  if (!ABILITIES[kind].postcopy) {
+  if (!ABILITIES_BY_GUEST_KIND[kind].postcopy) {
     return new DwcpError(
       'ERR_DWCP_UNSUPPORTED',
       `a VM of kind ${kind} cannot be migrated by post-copy`,
@@ -143,7 +147,7 @@ function postcopyRefusal(
  * Placeholder migration parameters for a session that is restored after an agent restart. Such a
  * session only finds out who owns the VM, and sends no memory.
  */
-export const UNKNOWN_PARAMETERS: Omit<
+export const PLACEHOLDER_PARAMETERS: Omit<
   MigrationParameters,
   'migrationId' | 'guestName' | 'guestKind' | 'epoch'
 > = {

@@ -8,7 +8,7 @@ import type { DwcpError } from '../../util/errors.ts';
 
 export type TransferCounters = TransferProgress & StorageReads;
 
-export const NO_TRANSFER: TransferProgress = {
+export const EMPTY_TRANSFER_PROGRESS: TransferProgress = {
   zeroPages: 0,
   duplicatePages: 0,
   deltaPages: 0,
@@ -22,19 +22,19 @@ export const NO_TRANSFER: TransferProgress = {
 };
 
 /** Adds the counters of earlier attempts to those of the current one. */
-export function addCounters(now: TransferCounters, before: TransferCounters): TransferCounters {
+export function addCounters(current: TransferCounters, before: TransferCounters): TransferCounters {
   return {
-    ...now,
-    zeroPages: now.zeroPages + before.zeroPages,
-    duplicatePages: now.duplicatePages + before.duplicatePages,
-    deltaPages: now.deltaPages + before.deltaPages,
-    compressedPages: now.compressedPages + before.compressedPages,
-    rawPages: now.rawPages + before.rawPages,
-    rawBytes: now.rawBytes + before.rawBytes,
-    wireBytes: now.wireBytes + before.wireBytes,
-    ackedBytes: now.ackedBytes + before.ackedBytes,
-    indexedBytes: (now.indexedBytes ?? 0) + (before.indexedBytes ?? 0),
-    referencedBytes: (now.referencedBytes ?? 0) + (before.referencedBytes ?? 0),
+    ...current,
+    zeroPages: current.zeroPages + before.zeroPages,
+    duplicatePages: current.duplicatePages + before.duplicatePages,
+    deltaPages: current.deltaPages + before.deltaPages,
+    compressedPages: current.compressedPages + before.compressedPages,
+    rawPages: current.rawPages + before.rawPages,
+    rawBytes: current.rawBytes + before.rawBytes,
+    wireBytes: current.wireBytes + before.wireBytes,
+    ackedBytes: current.ackedBytes + before.ackedBytes,
+    indexedBytes: (current.indexedBytes ?? 0) + (before.indexedBytes ?? 0),
+    referencedBytes: (current.referencedBytes ?? 0) + (before.referencedBytes ?? 0),
   };
 }
 
@@ -42,21 +42,26 @@ export function addCounters(now: TransferCounters, before: TransferCounters): Tr
  * The weight of the newest sample in the moving average of the throughput. At five samples a second,
  * the average covers about half a second.
  */
-const SMOOTHING = 0.35;
+const GOODPUT_SMOOTHING_WEIGHT = 0.35;
 
 export class GoodputMeter {
-  #bytes = 0;
-  #atUs: number | null = null;
-  #rate = 0;
+  #lastAckedBytes = 0;
+  #lastSampleAtUs: number | null = null;
+  #smoothedBytesPerSec = 0;
 
   sample(ackedBytes: number, nowUs: number): number {
-    if (this.#atUs !== null && nowUs > this.#atUs) {
-      const rate = (Math.max(0, ackedBytes - this.#bytes) / (nowUs - this.#atUs)) * 1e6;
-      this.#rate = this.#rate === 0 ? rate : this.#rate + SMOOTHING * (rate - this.#rate);
+    if (this.#lastSampleAtUs !== null && nowUs > this.#lastSampleAtUs) {
+      const rate =
+        (Math.max(0, ackedBytes - this.#lastAckedBytes) / (nowUs - this.#lastSampleAtUs)) * 1e6;
+      this.#smoothedBytesPerSec =
+        this.#smoothedBytesPerSec === 0
+          ? rate
+          : this.#smoothedBytesPerSec +
+            GOODPUT_SMOOTHING_WEIGHT * (rate - this.#smoothedBytesPerSec);
     }
-    this.#bytes = ackedBytes;
-    this.#atUs = nowUs;
-    return this.#rate;
+    this.#lastAckedBytes = ackedBytes;
+    this.#lastSampleAtUs = nowUs;
+    return this.#smoothedBytesPerSec;
   }
 }
 
@@ -66,23 +71,23 @@ const PAGE_BYTES = 4096;
  * Measures the compression ratio: memory bytes per wire byte since the previous sample, excluding
  * zero pages and references to shared storage, which later rounds do not make.
  */
-export class CodecGain {
-  #memoryBytes = 0;
-  #wireBytes = 0;
+export class CompressionRatioMeter {
+  #lastMemoryBytes = 0;
+  #lastWireBytes = 0;
 
   sample(transfer: TransferCounters): number {
     const { duplicatePages, deltaPages, compressedPages, rawPages, wireBytes } = transfer;
     const pages = duplicatePages + deltaPages + compressedPages + rawPages;
     const memoryBytes = pages * PAGE_BYTES - (transfer.referencedBytes ?? 0);
-    const memory = memoryBytes - this.#memoryBytes;
-    const wire = wireBytes - this.#wireBytes;
-    this.#memoryBytes = memoryBytes;
-    this.#wireBytes = wireBytes;
-    return wire > 0 ? Math.max(1, memory / wire) : 1;
+    const memoryBytesDelta = memoryBytes - this.#lastMemoryBytes;
+    const wireBytesDelta = wireBytes - this.#lastWireBytes;
+    this.#lastMemoryBytes = memoryBytes;
+    this.#lastWireBytes = wireBytes;
+    return wireBytesDelta > 0 ? Math.max(1, memoryBytesDelta / wireBytesDelta) : 1;
   }
 }
 
-const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
+const PUBLIC_PHASE_OF_SOURCE: Readonly<Record<SourcePhase, MigrationPhase>> = {
   idle: 'preflight',
   proposing: 'preflight',
   preparing: 'preflight',
@@ -113,22 +118,25 @@ const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
  * `ERR_DWCP_CANCELLED` is shown as cancelled.
  */
 export function publicPhase(phase: SourcePhase, failure: DwcpError | null): MigrationPhase {
-  const shownPhase = SOURCE_PHASES[phase];
+  const shownPhase = PUBLIC_PHASE_OF_SOURCE[phase];
   return shownPhase === 'failed' && failure?.code === 'ERR_DWCP_CANCELLED'
     ? 'cancelled'
     : shownPhase;
 }
 
 /** The steps of a switchover that usually take a few milliseconds of the downtime. */
-const BRIEF_PHASES: ReadonlySet<SourcePhase> = new Set(['awaitLoaded', 'fencePersisting']);
+const BRIEF_SWITCHOVER_PHASES: ReadonlySet<SourcePhase> = new Set([
+  'awaitLoaded',
+  'fencePersisting',
+]);
 
 /** False if a step of the source can wait for the next periodic status, as a brief one can. */
 export function needsImmediateStatus(before: SourcePhase, after: SourcePhase): boolean {
-  if (SOURCE_PHASES[before] !== SOURCE_PHASES[after]) return true;
-  return before !== after && !BRIEF_PHASES.has(after);
+  if (PUBLIC_PHASE_OF_SOURCE[before] !== PUBLIC_PHASE_OF_SOURCE[after]) return true;
+  return before !== after && !BRIEF_SWITCHOVER_PHASES.has(after);
 }
 
-export const DESTINATION_PHASES: Readonly<Record<DestinationPhase, MigrationPhase>> = {
+export const PUBLIC_PHASE_OF_DESTINATION: Readonly<Record<DestinationPhase, MigrationPhase>> = {
   idle: 'preflight',
   preparing: 'preflight',
   receiving: 'precopy',

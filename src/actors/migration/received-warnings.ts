@@ -1,18 +1,22 @@
 /** The source's view of what both hosts have remarked on a migration or a dry run. */
 import type { dwcp } from '#wire';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
-import { readWarnings, refusalOf, warningsOf } from '../../protocols/migration/warnings.ts';
+import {
+  combinedWarnings,
+  sanitizeWarnings,
+  unmetExpectationError,
+} from '../../protocols/migration/warnings.ts';
 import type { DwcpError } from '../../util/errors.ts';
 
 export class ReceivedWarnings {
-  readonly #launch: Readonly<Record<string, unknown>>;
-  readonly #to: string;
+  readonly #launchConfig: Readonly<Record<string, unknown>>;
+  readonly #destinationHost: string;
   /** Null until the destination has answered. */
-  #received: MigrationWarnings | null = null;
+  #destinationWarnings: MigrationWarnings | null = null;
 
   constructor(launchJson: string, to: string) {
-    this.#launch = JSON.parse(launchJson);
-    this.#to = to;
+    this.#launchConfig = JSON.parse(launchJson);
+    this.#destinationHost = to;
   }
 
   /** Each of the destination's reports replaces the one before. Returns the new warnings. */
@@ -20,24 +24,28 @@ export class ReceivedWarnings {
     const warnings = (prepareReply ?? started ?? resumed)?.remarks ?? null;
     const isAccepted = prepareReply && !prepareReply.errorCode;
     if (warnings === null && !isAccepted) return [];
-    const known = this.#received === null ? [] : this.warnings;
-    this.#received = readWarnings(warnings);
-    return this.warnings.filter((warning) => !known.includes(warning));
+    const previousWarnings = this.#destinationWarnings === null ? [] : this.warnings;
+    this.#destinationWarnings = sanitizeWarnings(warnings);
+    return this.warnings.filter((warning) => !previousWarnings.includes(warning));
   }
 
   get warnings(): readonly string[] {
-    return warningsOf(this.#launch, this.#received, this.#to);
+    return combinedWarnings(this.#launchConfig, this.#destinationWarnings, this.#destinationHost);
   }
 
   get notes(): readonly string[] {
-    return this.#received?.notes ?? [];
+    return this.#destinationWarnings?.notes ?? [];
   }
 
   get honoured(): readonly string[] {
-    return this.#received?.honoured ?? [];
+    return this.#destinationWarnings?.honoured ?? [];
   }
 
   get refusal(): DwcpError | null {
-    return refusalOf(this.#launch, this.#received ?? readWarnings(null), this.#to);
+    return unmetExpectationError(
+      this.#launchConfig,
+      this.#destinationWarnings ?? sanitizeWarnings(null),
+      this.#destinationHost,
+    );
   }
 }

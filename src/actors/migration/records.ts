@@ -18,7 +18,7 @@ import { acceptMigrateOptions } from '../options/accept.ts';
 import { decodeParameters, encodeParameters } from './wire.ts';
 
 /** A queued migration. */
-export interface WaitingRecord {
+export interface QueuedMigrationRecord {
   readonly guestName: string;
   readonly migrationId: string;
   readonly transferId: number;
@@ -39,24 +39,24 @@ function toStoredValue(record: MigrationRecord): object {
 }
 
 export function decodeIncoming(record: StoredRecord): IncomingRecord {
-  const fields = parse(record);
+  const fields = parseRecordFields(record);
   const from = text(record, fields, 'from');
   return {
     from,
     terms: decodeStoredParameters(record, fields),
-    reference: reference(record, fields),
+    reference: readGuestReference(record, fields),
   };
 }
 
 export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
-  const fields = parse(record);
+  const fields = parseRecordFields(record);
   const to = text(record, fields, 'to');
   const options = fields['asked'] as MigrateOptions | undefined;
   const asked = options && { asked: acceptMigrateOptions(options) };
   return {
     to,
     terms: decodeStoredParameters(record, fields),
-    reference: reference(record, fields),
+    reference: readGuestReference(record, fields),
     ...asked,
   };
 }
@@ -69,61 +69,64 @@ function decodeStoredParameters(record: StoredRecord, fields: Fields): Migration
 }
 
 export function decodeFreezeRecord(record: StoredRecord): FreezeRecord {
-  const fields = parse(record);
+  const fields = parseRecordFields(record);
   return {
     migrationId: text(record, fields, 'migrationId'),
     guestName: text(record, fields, 'guestName'),
     to: text(record, fields, 'to'),
-    epoch: count(record, fields, 'epoch'),
-    reference: reference(record, fields),
+    epoch: readCountField(record, fields, 'epoch'),
+    reference: readGuestReference(record, fields),
     postcopy: fields['postcopy'] === true,
     ...(fields['isOutdated'] === true ? { isOutdated: true } : {}),
   };
 }
 
 export function decodeArrival(record: StoredRecord): ArrivalRecord {
-  const fields = parse(record);
+  const fields = parseRecordFields(record);
   return {
     migrationId: text(record, fields, 'migrationId'),
     guestName: text(record, fields, 'guestName'),
     from: text(record, fields, 'from'),
-    epoch: count(record, fields, 'epoch'),
-    reference: reference(record, fields),
+    epoch: readCountField(record, fields, 'epoch'),
+    reference: readGuestReference(record, fields),
     postcopy: fields['postcopy'] === true,
     ...(fields['isHeld'] === true ? { isHeld: true } : {}),
   };
 }
 
-export function waitingKey(migrationId: string): string {
+export function queuedMigrationKey(migrationId: string): string {
   return `waiting/${migrationId}`;
 }
 
-export function encodeWaiting(record: WaitingRecord): Uint8Array {
+export function encodeQueuedMigration(record: QueuedMigrationRecord): Uint8Array {
   const { guestName, migrationId, transferId, options, place, attempt } = record;
   const fields = { guestName, migrationId, transferId, options, place, attempt };
   return new TextEncoder().encode(JSON.stringify(fields));
 }
 
-export function decodeWaiting(record: StoredRecord): WaitingRecord {
-  const fields = parse(record);
+export function decodeQueuedMigration(record: StoredRecord): QueuedMigrationRecord {
+  const fields = parseRecordFields(record);
   return {
     guestName: text(record, fields, 'guestName'),
     migrationId: text(record, fields, 'migrationId'),
-    transferId: count(record, fields, 'transferId'),
+    transferId: readCountField(record, fields, 'transferId'),
     options: acceptMigrateOptions(fields['options'] as MigrateOptions),
-    place: count(record, fields, 'place'),
-    attempt: count(record, fields, 'attempt'),
+    place: readCountField(record, fields, 'place'),
+    attempt: readCountField(record, fields, 'attempt'),
   };
 }
 
-export function decodeGuest(record: StoredRecord): GuestRecord {
-  const fields = parse(record);
-  return { epoch: count(record, fields, 'epoch'), reference: reference(record, fields) };
+export function decodeGuestRecord(record: StoredRecord): GuestRecord {
+  const fields = parseRecordFields(record);
+  return {
+    epoch: readCountField(record, fields, 'epoch'),
+    reference: readGuestReference(record, fields),
+  };
 }
 
 type Fields = Readonly<Record<string, unknown>>;
 
-function parse(record: StoredRecord): Fields {
+function parseRecordFields(record: StoredRecord): Fields {
   try {
     const value: unknown = JSON.parse(new TextDecoder().decode(record.value));
     if (typeof value === 'object' && value !== null) return value as Fields;
@@ -134,20 +137,20 @@ function parse(record: StoredRecord): Fields {
   throw corruptRecordError(record, 'JSON');
 }
 
-function reference(record: StoredRecord, fields: Fields): GuestReference {
+function readGuestReference(record: StoredRecord, fields: Fields): GuestReference {
   const value = fields['reference'];
   if (typeof value !== 'object' || value === null) throw corruptRecordError(record, 'reference');
-  const inner = value as Fields;
-  const kind = GUEST_KINDS.find((each) => each === inner['kind']);
+  const referenceFields = value as Fields;
+  const kind = GUEST_KINDS.find((each) => each === referenceFields['kind']);
   if (kind === undefined) throw corruptRecordError(record, 'kind');
   return {
     // Keep unknown fields, because some kinds of VM store extra data to find their process again.
-    ...inner,
+    ...referenceFields,
     kind,
-    name: text(record, inner, 'name'),
-    pid: count(record, inner, 'pid'),
-    startTicks: count(record, inner, 'startTicks'),
-    socketPath: text(record, inner, 'socketPath'),
+    name: text(record, referenceFields, 'name'),
+    pid: readCountField(record, referenceFields, 'pid'),
+    startTicks: readCountField(record, referenceFields, 'startTicks'),
+    socketPath: text(record, referenceFields, 'socketPath'),
   };
 }
 
@@ -157,7 +160,7 @@ function text(record: StoredRecord, fields: Fields, name: string): string {
   return value;
 }
 
-function count(record: StoredRecord, fields: Fields, name: string): number {
+function readCountField(record: StoredRecord, fields: Fields, name: string): number {
   const value = fields[name];
   if (!Number.isSafeInteger(value) || Number(value) < 0) throw corruptRecordError(record, name);
   return Number(value);

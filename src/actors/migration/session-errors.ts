@@ -19,7 +19,7 @@ export function returnPathStalledError(): DwcpError {
   );
 }
 
-export function replacementLostError(): DwcpError {
+export function missedQemuStartError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     'the migration cannot continue: the destination agent was overloaded and missed that a new QEMU process had started',

@@ -73,10 +73,10 @@ export interface SessionDependencies {
   readonly log: SessionLog;
 }
 
-export class MigrationShell<M> {
+export class MigrationEffectRunner<M> {
   readonly migrationId: string;
   readonly #dependencies: SessionDependencies;
-  readonly #durable = new Set<string>();
+  readonly #durableTokens = new Set<string>();
   link: SessionLink | null;
   /** At the destination, the incoming VM, whose remarks go along with the replies. */
   incoming: Pick<IncomingGuest, 'remarks'> | null = null;
@@ -114,7 +114,7 @@ export class MigrationShell<M> {
   }
 
   markDurable(input: CommonInput): void {
-    if (input.type === 'stored' && input.outcome.ok) this.#durable.add(input.token);
+    if (input.type === 'stored' && input.outcome.ok) this.#durableTokens.add(input.token);
   }
 
   perform(
@@ -137,7 +137,7 @@ export class MigrationShell<M> {
         return context.effect(() => this.#dependencies.storage.remove(effect.key, done));
       }
       case 'send': {
-        const isDurable = effect.after === null || this.#durable.has(effect.after);
+        const isDurable = effect.after === null || this.#durableTokens.has(effect.after);
         assert(
           isDurable,
           `"${effect.message.type}" must not overtake the record "${effect.after}"`,

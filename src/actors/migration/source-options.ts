@@ -27,7 +27,7 @@ export interface SourceSessionOptions extends SourceSpec, SessionDependencies {
    * Whether a newer process of the VM runs or is arriving on this host. If so, this session must
    * not delete the VM's record.
    */
-  readonly hasSuccessor: () => boolean;
+  readonly hasNewerVmProcess: () => boolean;
   readonly wallMs: () => number;
   readonly publish: (status: SessionStatus) => void;
   /** Called once, even when the session fails. */
@@ -38,11 +38,11 @@ export interface SourceSessionResult {
   readonly result: SourceResult;
   readonly receipt: MigrationReceipt | null;
   /** The destination was busy, so the VM stayed and the migration will be retried. */
-  readonly isPeerFull: boolean;
+  readonly willRequeue: boolean;
 }
 
 /** The hypervisor's options that follow from the request and from this attempt's `parameters`. */
-export function outgoingSettings(
+export function buildOutgoingOptions(
   options: SourceSessionOptions,
   parameters: MigrationParameters,
 ): Omit<OutgoingOptions, 'link' | 'endpoint' | 'digestKey' | 'onWritten' | 'onFailure'> {

@@ -4,20 +4,20 @@
 import type { HoldStatus, MigrationReceipt, MovedDisk } from '../../api.ts';
 import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor.ts';
 import type { BulkLink } from '../../ports/transport.ts';
-import { timeLeftMs } from '../../protocols/forecast/duration.ts';
+import { estimateTimeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { RoundRates } from '../../protocols/migration/source/types.ts';
 import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
 import { faultOf } from '../view/view.ts';
-import { comparisonOf, mismatchErrorOf } from './comparison.ts';
-import { bytesOf } from './parameters.ts';
+import { mismatchErrorOf, summarizeVerification } from './comparison.ts';
+import { firstRoundBytesOf } from './parameters.ts';
 import {
   addCounters,
-  CodecGain,
+  CompressionRatioMeter,
+  EMPTY_TRANSFER_PROGRESS,
   finalPhase,
   GoodputMeter,
-  NO_TRANSFER,
   publicPhase,
   type TransferCounters,
 } from './progress.ts';
@@ -39,16 +39,16 @@ export class SourceReport {
   readonly receivedWarnings: ReceivedWarnings;
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
-  readonly #goodput = new GoodputMeter();
-  readonly #gain = new CodecGain();
+  readonly #goodputMeter = new GoodputMeter();
+  readonly #compressionGain = new CompressionRatioMeter();
   readonly #startedAtUs: number;
   #outgoing: OutgoingMigration | null = null;
-  #transfer: TransferCounters = NO_TRANSFER;
+  #transferCounters: TransferCounters = EMPTY_TRANSFER_PROGRESS;
   /** The totals of earlier attempts, which ended when the destination's agent died. */
-  #earlierAttemptTotals: TransferCounters = NO_TRANSFER;
+  #earlierAttemptTotals: TransferCounters = EMPTY_TRANSFER_PROGRESS;
   #goodputBytesPerSec = 0;
-  #referencedBefore = 0;
-  #stoppedMs = 0;
+  #lastReferencedBytes = 0;
+  #downtimeMs = 0;
   #cutoverMs: number | null = null;
 
   constructor(options: SourceSessionOptions, machine: SourceMachine, nowUs: number) {
@@ -59,7 +59,7 @@ export class SourceReport {
   }
 
   onOpened(outgoing: OutgoingMigration): void {
-    this.#earlierAttemptTotals = this.#transfer;
+    this.#earlierAttemptTotals = this.#transferCounters;
     this.#outgoing = outgoing;
   }
 
@@ -69,9 +69,9 @@ export class SourceReport {
    */
   afterStep(nowUs: number): void {
     const { stoppedAtUs, phase } = this.#machine;
-    if (stoppedAtUs === null || this.#stoppedMs !== 0 || !RESUMED_PHASES.has(phase)) return;
-    this.#stoppedMs = (nowUs - stoppedAtUs) / 1000;
-    const requestedUs = this.#machine.hold?.requestedUs ?? null;
+    if (stoppedAtUs === null || this.#downtimeMs !== 0 || !RESUMED_PHASES.has(phase)) return;
+    this.#downtimeMs = (nowUs - stoppedAtUs) / 1000;
+    const requestedUs = this.#machine.hold?.cutoverRequestedAtUs ?? null;
     if (requestedUs !== null) this.#cutoverMs = (nowUs - requestedUs) / 1000;
   }
 
@@ -83,10 +83,11 @@ export class SourceReport {
     this.sample(nowUs);
     // The bandwidth limit counts bytes on the wire. Multiplying it by the compression ratio
     // converts it to bytes of guest memory.
-    const maxBytesPerSec = this.#options.maxBandwidth() * this.#gain.sample(this.#transfer);
-    const { dirtyBytesPerSec, referencedBytes: total = 0 } = this.#transfer;
-    const referencedBytes = Math.max(0, total - this.#referencedBefore);
-    this.#referencedBefore = total;
+    const maxBytesPerSec =
+      this.#options.maxBandwidth() * this.#compressionGain.sample(this.#transferCounters);
+    const { dirtyBytesPerSec, referencedBytes: total = 0 } = this.#transferCounters;
+    const referencedBytes = Math.max(0, total - this.#lastReferencedBytes);
+    this.#lastReferencedBytes = total;
     return { dirtyBytesPerSec, maxBytesPerSec, referencedBytes };
   }
 
@@ -105,22 +106,22 @@ export class SourceReport {
       steps: this.#machine.ladderSteps,
       postcopy: this.#machine.isPostcopy,
       totalMs: (nowUs - this.#startedAtUs) / 1000,
-      stoppedMs: this.#stoppedMs,
+      stoppedMs: this.#downtimeMs,
       cutoverMs: this.#cutoverMs,
-      wireBytes: this.#transfer.wireBytes,
-      rawBytes: this.#transfer.rawBytes,
-      zeroPages: this.#transfer.zeroPages,
-      duplicatePages: this.#transfer.duplicatePages,
-      deltaPages: this.#transfer.deltaPages,
-      compressedPages: this.#transfer.compressedPages,
-      rawPages: this.#transfer.rawPages,
-      indexedBytes: this.#transfer.indexedBytes ?? 0,
-      referencedBytes: this.#transfer.referencedBytes ?? 0,
+      wireBytes: this.#transferCounters.wireBytes,
+      rawBytes: this.#transferCounters.rawBytes,
+      zeroPages: this.#transferCounters.zeroPages,
+      duplicatePages: this.#transferCounters.duplicatePages,
+      deltaPages: this.#transferCounters.deltaPages,
+      compressedPages: this.#transferCounters.compressedPages,
+      rawPages: this.#transferCounters.rawPages,
+      indexedBytes: this.#transferCounters.indexedBytes ?? 0,
+      referencedBytes: this.#transferCounters.referencedBytes ?? 0,
       cuts: this.#machine.cuts,
       restarts: this.#machine.restarts,
       heldPages: this.#machine.receivedEqualPages,
       ...transportOf(bulk?.counters()),
-      disks: summarizeCopiedDisks(parameters, verification, this.#transfer),
+      disks: summarizeCopiedDisks(parameters, verification, this.#transferCounters),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.dataPath ?? 'direct'),
       memoryReason: this.#outgoing?.memory?.reason ?? null,
       warnings: [
@@ -128,24 +129,24 @@ export class SourceReport {
         ...(this.#options.guest?.handover?.warnings ?? []),
       ],
       notes: this.receivedWarnings.notes,
-      ...comparisonOf(parameters, verification, this.#machine.isPostcopy),
+      ...summarizeVerification(parameters, verification, this.#machine.isPostcopy),
     };
   }
 
   sample(nowUs: number): void {
     const { phase } = this.#machine;
     if (this.#outgoing === null || (RESUMED_PHASES.has(phase) && phase !== 'postcopy')) return;
-    this.#transfer = addCounters(this.#outgoing.progress(), this.#earlierAttemptTotals);
-    this.#goodputBytesPerSec = this.#goodput.sample(this.#transfer.ackedBytes, nowUs);
+    this.#transferCounters = addCounters(this.#outgoing.progress(), this.#earlierAttemptTotals);
+    this.#goodputBytesPerSec = this.#goodputMeter.sample(this.#transferCounters.ackedBytes, nowUs);
   }
 
-  status(finish: SourceSessionResult | null, nowUs: number): SessionStatus {
+  status(sessionResult: SourceSessionResult | null, nowUs: number): SessionStatus {
     const { terms: parameters, from, to } = this.#options;
-    const { indexedBytes: _, referencedBytes: __, ...transfer } = this.#transfer;
-    const result = finish?.result ?? null;
+    const { indexedBytes: _, referencedBytes: __, ...transfer } = this.#transferCounters;
+    const result = sessionResult?.result ?? null;
     const isFailure = result !== null && result.type !== 'moved';
     const error = isFailure ? result.error : this.#machine.failure;
-    const difference = finish?.receipt ? mismatchErrorOf(finish.receipt) : null;
+    const mismatchError = sessionResult?.receipt ? mismatchErrorOf(sessionResult.receipt) : null;
     const rate = this.#goodputBytesPerSec;
     return {
       ...transfer,
@@ -154,15 +155,18 @@ export class SourceReport {
       from,
       to,
       side: 'source',
-      phase: finish === null ? publicPhase(this.#machine.phase, error) : finalPhase(finish.result),
+      phase:
+        sessionResult === null
+          ? publicPhase(this.#machine.phase, error)
+          : finalPhase(sessionResult.result),
       round: this.#machine.round,
-      totalBytes: bytesOf(parameters),
+      totalBytes: firstRoundBytesOf(parameters),
       goodputBytesPerSec: rate,
-      etaMs: timeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
+      etaMs: estimateTimeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
       reason: this.#machine.describeInterruption(nowUs) ?? this.#reason(),
-      hold: finish === null ? this.#holdStatus() : null,
-      error: faultOf(difference ?? error),
-      receipt: finish?.receipt ?? null,
+      hold: sessionResult === null ? this.#holdStatus() : null,
+      error: faultOf(mismatchError ?? error),
+      receipt: sessionResult?.receipt ?? null,
     };
   }
 
@@ -172,7 +176,13 @@ export class SourceReport {
     const { cutoverAt = null } = this.#options.terms;
     const isCuttingOver = !hold.phases.is('holding');
     const isHolding = phase === 'precopy' && hold.isHeld && hold.downtimeMs !== null;
-    return { isHolding, downtimeMs, cutoverAt, isCuttingOver, problem: faultOf(hold.problem) };
+    return {
+      isHolding,
+      downtimeMs,
+      cutoverAt,
+      isCuttingOver,
+      problem: faultOf(hold.lastCutoverError),
+    };
   }
 
   /**
@@ -193,7 +203,14 @@ function summarizeCopiedDisks(
 ): readonly MovedDisk[] {
   return disks.map(({ name, sizeBytes, usedBytes }, index) => {
     const { file = '', wireBytes = 0 } = transfer.disks?.[index] ?? {};
-    const compared = verification?.disks.find((each) => each.name === name);
-    return { name, sizeBytes, usedBytes, file, wireBytes, verified: compared?.isEqual ?? null };
+    const diskVerification = verification?.disks.find((each) => each.name === name);
+    return {
+      name,
+      sizeBytes,
+      usedBytes,
+      file,
+      wireBytes,
+      verified: diskVerification?.isEqual ?? null,
+    };
   });
 }

@@ -8,8 +8,8 @@ import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import { attemptNumberOf, parametersForAttempt } from '../../protocols/migration/page-space.ts';
-import { ReturnReader } from '../../protocols/migration/return-log.ts';
-import type { PlainOperation } from '../../protocols/migration/source/types.ts';
+import { ReturnPathReceiver } from '../../protocols/migration/return-log.ts';
+import type { VoidOperation } from '../../protocols/migration/source/types.ts';
 import {
   type SourceEffect,
   type SourceInput,
@@ -29,27 +29,27 @@ import type { ActorContext } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
 import {
   applyConvergenceMeasure,
-  checkIfRunning,
+  checkVolumesAfterFreeze,
   compareReceived,
   destroySource,
   preflight,
+  reportIfGuestRunning,
   runPostcopy,
   stopForPostcopy,
   unfreeze,
-  withVolumeCheck,
 } from './guest-operations.ts';
-import { openSource } from './handover.ts';
+import { prepareAndOpenOutgoing } from './handover.ts';
 import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
 import { OpenMigrationSide } from './open-side.ts';
 import { needsImmediateStatus } from './progress.ts';
 import { returnPathGapError } from './session-errors.ts';
 import {
-  MigrationShell,
+  MigrationEffectRunner,
   type SessionCommand,
   type SessionLinkEvent,
   tooLateToCancelError,
 } from './shell.ts';
-import { outgoingSettings, type SourceSessionOptions } from './source-options.ts';
+import { buildOutgoingOptions, type SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
 
@@ -68,32 +68,33 @@ type Context = ActorContext<SourceMessage>;
 export class SourceSession {
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
-  readonly #shell: MigrationShell<SourceMessage>;
+  readonly #shell: MigrationEffectRunner<SourceMessage>;
   /**
    * Reassembles the bytes that the destination QEMU sends back (QEMU's return path). Null while no
    * outgoing migration is open; bytes that arrive then belong to the previous attempt.
    */
-  #returnReader: ReturnReader | null = null;
-  readonly #end = new OpenMigrationSide();
+  #returnReader: ReturnPathReceiver | null = null;
+  readonly #migrationSide = new OpenMigrationSide();
   readonly #report: SourceReport;
   readonly #cutovers = new PendingCutovers();
   #outgoing: OutgoingMigration | null = null;
   /** The VM's ownership history as last passed to the state machine. */
-  #history: VmHistory | null;
+  #ownershipHistory: VmHistory | null;
   #isFinished = false;
   #isPeerFull = false;
 
   constructor(options: SourceSessionOptions, context: Context) {
-    const { terms: parameters, from, link, isRestored, isResumed } = options;
+    const { terms: parameters, from, link, isRestoredFrozen, isResumedPrecopy } = options;
     this.#options = options;
-    this.#shell = new MigrationShell(parameters.migrationId, link, options);
+    this.#shell = new MigrationEffectRunner(parameters.migrationId, link, options);
     const history = options.ownership.history(parameters.guestName);
-    this.#history = history;
-    const facts = { linkIsUp: link !== null, history, isGone: options.guest === null };
+    this.#ownershipHistory = history;
+    const facts = { linkIsUp: link !== null, history, isFrozenProcessGone: options.guest === null };
     this.#machine = new SourceMachine({ ...options, self: from, ...facts });
     this.#report = new SourceReport(options, this.#machine, context.nowUs());
-    if (isRestored) checkIfRunning(options, context);
-    if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
+    if (isRestoredFrozen) reportIfGuestRunning(options, context);
+    if (isRestoredFrozen || isResumedPrecopy || options.guest === null)
+      this.#step({ type: 'start' }, context);
     else this.#preflight(context);
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
   }
@@ -107,7 +108,7 @@ export class SourceSession {
   }
 
   stopped(): void {
-    if (!this.#isFinished) this.#end.detach();
+    if (!this.#isFinished) this.#migrationSide.detach();
   }
 
   receive(message: SourceMessage, context: Context): void {
@@ -150,8 +151,8 @@ export class SourceSession {
    */
   #readHistory(context: Context): void {
     const history = this.#options.ownership.history(this.#options.terms.guestName);
-    if (history === this.#history) return;
-    this.#history = history;
+    if (history === this.#ownershipHistory) return;
+    this.#ownershipHistory = history;
     this.#step({ type: 'history', history }, context);
   }
 
@@ -178,8 +179,8 @@ export class SourceSession {
   }
 
   #onLinkEvent(event: SessionLinkEvent, context: Context): void {
-    const returned = event.type === 'envelope' ? event.envelope.returnBytes : null;
-    if (returned) return this.#onReturnBytes(returned, context);
+    const returnBytes = event.type === 'envelope' ? event.envelope.returnBytes : null;
+    if (returnBytes) return this.#onReturnBytes(returnBytes, context);
     for (const warning of event.type === 'envelope'
       ? this.#report.receivedWarnings.receiveReport(event.envelope)
       : [])
@@ -220,7 +221,7 @@ export class SourceSession {
     if (outcome.ok) {
       this.#report.onOpened(outcome.value);
       this.#outgoing = outcome.value;
-      this.#returnReader = new ReturnReader();
+      this.#returnReader = new ReturnPathReceiver();
     }
     this.#step(
       { type: 'opened', outcome, handover: this.#options.guest?.handover?.steps },
@@ -230,29 +231,29 @@ export class SourceSession {
 
   #step(input: SourceInput, context: Context): void {
     if (input.type === 'stored') this.#shell.markDurable(input);
-    const before = this.#machine.phase;
+    const previousPhase = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
-    const after = this.#machine.phase;
+    const nextPhase = this.#machine.phase;
     this.#report.afterStep(context.nowUs());
     for (const effect of effects) this.#perform(effect, context);
-    const isRecorded = input.type === 'stored' && input.token === 'outdated';
-    if ((needsImmediateStatus(before, after) || isRecorded) && !this.#isFinished)
+    const isOutdatedStored = input.type === 'stored' && input.token === 'outdated';
+    if ((needsImmediateStatus(previousPhase, nextPhase) || isOutdatedStored) && !this.#isFinished)
       this.#publish(context);
   }
 
   #perform(effect: SourceEffect, context: Context): void {
     const outgoing = this.#outgoing;
-    const done = (operation: PlainOperation): Completion<void> =>
+    const done = (operation: VoidOperation): Completion<void> =>
       context.completion((outcome) => toInput({ type: 'done', operation, outcome }));
     switch (effect.type) {
       case 'openOutgoing':
         return this.#open(effect, context);
       case 'round': {
-        const reported = context.completion<RoundReport>((outcome) => ({
+        const onRoundDone = context.completion<RoundReport>((outcome) => ({
           type: 'measured',
           outcome,
         }));
-        return context.effect(() => requireOpened(outgoing).round(reported));
+        return context.effect(() => requireOpened(outgoing).round(onRoundDone));
       }
       case 'askReceived': {
         const { firstPage, pageCount } = effect;
@@ -277,13 +278,15 @@ export class SourceSession {
         this.#publish(context);
         return this.#cutovers.answer(effect.outcome, context);
       case 'help': {
-        const helped = context.completion<void>((outcome) => toInput({ type: 'helped', outcome }));
+        const onMeasureApplied = context.completion<void>((outcome) =>
+          toInput({ type: 'helped', outcome }),
+        );
         const dependencies = {
           ...this.#options,
           outgoing: requireOpened(outgoing),
           link: this.#shell.link,
         };
-        return applyConvergenceMeasure(effect.help, dependencies, helped, context);
+        return applyConvergenceMeasure(effect.help, dependencies, onMeasureApplied, context);
       }
       case 'stopAndCopy': {
         const copied = context.completion<RoundReport>((outcome) =>
@@ -298,24 +301,24 @@ export class SourceSession {
       case 'storage':
         return context.effect(() => this.#options.guest?.handover?.[effect.step]());
       case 'fence': {
-        const onFrozen = withVolumeCheck(this.#options, done('fence'));
+        const onFrozen = checkVolumesAfterFreeze(this.#options, done('fence'));
         return context.effect(() => requireOpened(outgoing).fence(onFrozen));
       }
       case 'stopForPostcopy': {
-        const onFrozen = withVolumeCheck(this.#options, done('fence'));
+        const onFrozen = checkVolumesAfterFreeze(this.#options, done('fence'));
         return context.effect(() => stopForPostcopy(requireOpened(outgoing), onFrozen));
       }
       case 'postcopy': {
-        const whole = done('postcopy');
-        return context.effect(() => runPostcopy(this.#outgoing, this.#options, whole));
+        const onPostcopyDone = done('postcopy');
+        return context.effect(() => runPostcopy(this.#outgoing, this.#options, onPostcopyDone));
       }
       case 'digests': {
         const { firstPage, pageCount } = effect;
-        const answered = context.completion<Digests>((outcome) =>
+        const onDigests = context.completion<Digests>((outcome) =>
           toInput({ type: 'digests', firstPage, outcome }),
         );
         return context.effect(() =>
-          requireOpened(outgoing).digests(firstPage, pageCount, answered),
+          requireOpened(outgoing).digests(firstPage, pageCount, onDigests),
         );
       }
       case 'abortGuest': {
@@ -334,18 +337,24 @@ export class SourceSession {
       case 'finished':
         return this.#finish(effect.result, context);
       case 'forget':
-        if (effect.token === 'forgetGuest' && this.#options.hasSuccessor()) return;
+        if (effect.token === 'forgetGuest' && this.#options.hasNewerVmProcess()) return;
         return this.#shell.perform(effect, context, toInput);
       default:
         return this.#shell.perform(effect, context, toInput);
     }
   }
 
-  #open({ type: _, ...agreed }: SourceEffect & { type: 'openOutgoing' }, context: Context): void {
+  #open(
+    { type: _, ...negotiatedOptions }: SourceEffect & { type: 'openOutgoing' },
+    context: Context,
+  ): void {
     const { guest } = this.#options;
-    const parameters = parametersForAttempt(this.#options.terms, attemptNumberOf(agreed.endpoint));
+    const parameters = parametersForAttempt(
+      this.#options.terms,
+      attemptNumberOf(negotiatedOptions.endpoint),
+    );
     const link = this.#shell.link;
-    const opening = context.completion<OutgoingMigration>((outcome) => ({
+    const onOpened = context.completion<OutgoingMigration>((outcome) => ({
       type: 'outgoing',
       outcome,
     }));
@@ -354,19 +363,21 @@ export class SourceSession {
     );
     const onWritten = context.listener<void>(() => toInput({ type: 'written' }));
     if (guest === null || link === null) {
-      return context.effect(() => opening(failed(linkDownError(this.#options.to))));
+      return context.effect(() => onOpened(failed(linkDownError(this.#options.to))));
     }
     const { refusal, honoured } = this.#report.receivedWarnings;
-    if (refusal !== null) return context.effect(() => opening(failed(refusal)));
+    if (refusal !== null) return context.effect(() => onOpened(failed(refusal)));
     const options = {
-      ...outgoingSettings(this.#options, parameters),
-      ...agreed,
+      ...buildOutgoingOptions(this.#options, parameters),
+      ...negotiatedOptions,
       honoured,
       link: link.bulk,
       onWritten: () => void onWritten(),
       onFailure: (error: DwcpError) => void onFailure(error),
     };
-    context.effect(() => openSource(guest, parameters, options, this.#end.opening(opening)));
+    context.effect(() =>
+      prepareAndOpenOutgoing(guest, parameters, options, this.#migrationSide.opening(onOpened)),
+    );
   }
 
   #finish(result: SourceResult, context: Context): void {
@@ -381,10 +392,10 @@ export class SourceSession {
     const receipt =
       result.type === 'moved' ? this.#report.receipt(result.verification, bulk, nowUs) : null;
     const isPeerFull = result.type === 'stayed' && this.#willRequeue(result.error);
-    const finish = { result, receipt, isPeerFull };
-    const status = this.#report.status(finish, nowUs);
+    const sessionResult = { result, receipt, willRequeue: isPeerFull };
+    const status = this.#report.status(sessionResult, nowUs);
     if (!isPeerFull) context.effect(() => this.#options.publish(status));
-    context.effect(() => this.#options.finished(succeeded(finish)));
+    context.effect(() => this.#options.finished(succeeded(sessionResult)));
     context.stop(context.self);
   }
 

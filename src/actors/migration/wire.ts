@@ -10,10 +10,10 @@ import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
-  JSON_BYTES_MAX,
+  JSON_FIELD_BYTES_MAX,
   type MigrationMessage,
   type MigrationParameters,
-  RECEIVED_BLOCK_PAGES,
+  PAGES_PER_HASH_REQUEST,
   RESUME_GRACE_MS_MAX,
   type VerifyMode,
 } from '../../protocols/migration/types.ts';
@@ -24,7 +24,7 @@ import { validateInput } from '../../util/input/validator.ts';
 import { decodeDigests, encodeDigests } from './digest-wire.ts';
 
 const MACHINE_KEYS_MAX = 256;
-const FIRST_DIFFERENT_MAX = 64;
+const LISTED_MISMATCH_PAGES_MAX = 64;
 
 const VERIFY_TO_WIRE: Readonly<Record<VerifyMode, dwcp.VerifyMode>> = {
   after: dwcp.VerifyMode.VERIFY_AFTER,
@@ -45,7 +45,7 @@ export function migrationIdOf(envelope: dwcp.IEnvelope): string | null {
 export function encodeMessage(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
   const path = sessionPath(migrationId);
   const traceId = new TextEncoder().encode(migrationId);
-  return { from: path, to: path, traceId, ...payload(migrationId, message) };
+  return { from: path, to: path, traceId, ...encodePayload(migrationId, message) };
 }
 
 /** Adds the destination's remarks to those of its messages that carry them. */
@@ -59,7 +59,7 @@ export function addWarnings(
   message.remarks = { warnings: [...warnings], notes: [...notes], honoured: [...honoured] };
 }
 
-function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
+function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
   switch (message.type) {
     case 'prepareRequest': {
       return { prepareRequest: encodeParameters(message.terms) };
@@ -67,11 +67,11 @@ function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope
     case 'prepareReply': {
       const { outcome, usesDigestKey = false, canRecheck = null } = message;
       const { takesDigestRuns = null, takesDiskRuns = null } = message;
-      const runs = { takesDigestRuns, takesDiskRuns };
+      const runCapabilities = { takesDigestRuns, takesDiskRuns };
       if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
       const endpointJson = JSON.stringify(outcome.value);
       return {
-        prepareReply: { migrationId, endpointJson, usesDigestKey, ...runs, canRecheck },
+        prepareReply: { migrationId, endpointJson, usesDigestKey, ...runCapabilities, canRecheck },
       };
     }
     case 'recheck':
@@ -154,9 +154,13 @@ function errorFields(outcome: Outcome<unknown>): Readonly<Record<string, string>
 }
 
 export function encodeParameters(parameters: MigrationParameters): dwcp.IPrepareRequest {
-  const { verify, machine, disks = [], ...plain } = parameters;
-  const rest = { machine: { ...machine }, disks: [...disks], verify: VERIFY_TO_WIRE[verify] };
-  return { ...plain, ...rest };
+  const { verify, machine, disks = [], ...scalarFields } = parameters;
+  const convertedFields = {
+    machine: { ...machine },
+    disks: [...disks],
+    verify: VERIFY_TO_WIRE[verify],
+  };
+  return { ...scalarFields, ...convertedFields };
 }
 
 /**
@@ -182,15 +186,17 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
       terms: decodeParameters(migrationId, envelope.prepareRequest),
     };
   }
-  if (envelope.prepareReply) return decodeReply(envelope.prepareReply);
+  if (envelope.prepareReply) return decodePrepareReply(envelope.prepareReply);
   if (envelope.roundDone) {
     const { round, sentPages, remainingBytes, heldDowntimeMs = null } = envelope.roundDone;
     return {
       type: 'roundDone',
-      round: integer(round, 'round'),
-      sentPages: integer(sentPages, 'sentPages'),
-      remainingBytes: integer(remainingBytes, 'remainingBytes'),
-      ...(heldDowntimeMs === null ? {} : { heldDowntimeMs: integer(heldDowntimeMs, 'downtime') }),
+      round: requireWholeNumber(round, 'round'),
+      sentPages: requireWholeNumber(sentPages, 'sentPages'),
+      remainingBytes: requireWholeNumber(remainingBytes, 'remainingBytes'),
+      ...(heldDowntimeMs === null
+        ? {}
+        : { heldDowntimeMs: requireWholeNumber(heldDowntimeMs, 'downtime') }),
     };
   }
   if (envelope.recheck) return { type: 'recheck', serial: envelope.recheck.serial ?? 0 };
@@ -207,7 +213,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
     const { epoch, postcopy, held } = envelope.fenced;
     return {
       type: 'fenced',
-      epoch: integer(epoch, 'epoch'),
+      epoch: requireWholeNumber(epoch, 'epoch'),
       postcopy: postcopy ?? false,
       ...(held ? { staysPaused: true } : {}),
     };
@@ -223,42 +229,44 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
     const { comparedPages, differentPages, firstDifferent } = envelope.verifyResult;
     return {
       type: 'verifyResult',
-      comparedPages: integer(comparedPages, 'comparedPages'),
-      differentPages: integer(differentPages, 'differentPages'),
+      comparedPages: requireWholeNumber(comparedPages, 'comparedPages'),
+      differentPages: requireWholeNumber(differentPages, 'differentPages'),
       firstDifferent: (firstDifferent ?? [])
-        .slice(0, FIRST_DIFFERENT_MAX)
-        .map((page) => integer(page, 'firstDifferent')),
+        .slice(0, LISTED_MISMATCH_PAGES_MAX)
+        .map((page) => requireWholeNumber(page, 'firstDifferent')),
     };
   }
   if (envelope.migrationFailed) {
     const { errorCode, message, hint } = envelope.migrationFailed;
-    return { type: 'migrationFailed', error: peerError(errorCode, message, hint) };
+    return { type: 'migrationFailed', error: decodePeerError(errorCode, message, hint) };
   }
   return null;
 }
 
 function decodeRechecked(wire: dwcp.IRechecked): MigrationMessage {
   const { serial, errorCode: code, errorMessage, errorHint } = wire;
-  const outcome = code ? failed(peerError(code, errorMessage, errorHint)) : succeeded(undefined);
+  const outcome = code
+    ? failed(decodePeerError(code, errorMessage, errorHint))
+    : succeeded(undefined);
   return { type: 'rechecked', serial: serial ?? 0, outcome };
 }
 
 function decodeHeldRequest({ firstPage, pageCount, key }: dwcp.IHeldRequest): MigrationMessage {
   return {
     type: 'heldRequest',
-    firstPage: integer(firstPage, 'firstPage'),
-    pageCount: integer(pageCount, 'pageCount'),
+    firstPage: requireWholeNumber(firstPage, 'firstPage'),
+    pageCount: requireWholeNumber(pageCount, 'pageCount'),
     key: key ?? new Uint8Array(),
   };
 }
 
 function decodeHeldPages(held: dwcp.IHeldPages): MigrationMessage {
   const hashes = held.hashes ?? new Uint8Array();
-  check(
-    hashes.length <= RECEIVED_BLOCK_PAGES * PAGE_HASH_BYTES,
+  requireValidMessage(
+    hashes.length <= PAGES_PER_HASH_REQUEST * PAGE_HASH_BYTES,
     `${hashes.length} bytes of hashes`,
   );
-  return { type: 'heldPages', firstPage: integer(held.firstPage, 'firstPage'), hashes };
+  return { type: 'heldPages', firstPage: requireWholeNumber(held.firstPage, 'firstPage'), hashes };
 }
 
 export function decodeParameters(
@@ -268,16 +276,19 @@ export function decodeParameters(
   const { guestName, pageBytes, launchJson } = request;
   const guestKind = GUEST_KINDS.find((kind) => kind === request.guestKind);
   const machine = request.machine ?? {};
-  check(guestKind !== undefined, `guest kind "${request.guestKind}"`);
-  check(pageBytes === 4096, `page size ${pageBytes}`);
-  check(Object.keys(machine).length <= MACHINE_KEYS_MAX, 'too many machine keys');
-  const memoryBytes = integer(request.memoryBytes, 'memoryBytes');
-  check(memoryBytes > 0 && memoryBytes % 4096 === 0, `memory of ${memoryBytes} bytes`);
+  requireValidMessage(guestKind !== undefined, `guest kind "${request.guestKind}"`);
+  requireValidMessage(pageBytes === 4096, `page size ${pageBytes}`);
+  requireValidMessage(Object.keys(machine).length <= MACHINE_KEYS_MAX, 'too many machine keys');
+  const memoryBytes = requireWholeNumber(request.memoryBytes, 'memoryBytes');
+  requireValidMessage(
+    memoryBytes > 0 && memoryBytes % 4096 === 0,
+    `memory of ${memoryBytes} bytes`,
+  );
   json(launchJson ?? '{}');
   const verify = (['after', 'strict', 'off'] as const).find(
     (mode) => VERIFY_TO_WIRE[mode] === (request.verify ?? VERIFY_TO_WIRE.after),
   );
-  check(verify !== undefined, `verify mode ${request.verify}`);
+  requireValidMessage(verify !== undefined, `verify mode ${request.verify}`);
   return {
     migrationId,
     guestName: validateInput(
@@ -287,25 +298,25 @@ export function decodeParameters(
       'ERR_DWCP_PROTOCOL',
     ),
     guestKind,
-    transferId: integer(request.transferId, 'transferId'),
-    epoch: integer(request.epoch, 'epoch'),
+    transferId: requireWholeNumber(request.transferId, 'transferId'),
+    epoch: requireWholeNumber(request.epoch, 'epoch'),
     memoryBytes,
     pageBytes: 4096,
     machine,
     launchJson: launchJson ?? '{}',
-    maxDowntimeMs: integer(request.maxDowntimeMs, 'maxDowntimeMs'),
-    resumeGraceMs: resumeGrace(request.resumeGraceMs),
+    maxDowntimeMs: requireWholeNumber(request.maxDowntimeMs, 'maxDowntimeMs'),
+    resumeGraceMs: decodeResumeGraceMs(request.resumeGraceMs),
     verify,
     allowPostcopy: request.allowPostcopy ?? false,
     ...(request.digestKey ? { digestKey: decodeDigestKey(request.digestKey) } : {}),
     ...(request.disks?.length ? { disks: decodeDisks(request.disks) } : {}),
     ...(request.isHeld ? { isHeld: true } : {}),
-    ...(request.cutoverAt ? { cutoverAt: integer(request.cutoverAt, 'cutoverAt') } : {}),
+    ...(request.cutoverAt ? { cutoverAt: requireWholeNumber(request.cutoverAt, 'cutoverAt') } : {}),
   };
 }
 
 function decodeDigestKey(hex: string): string {
-  check(
+  requireValidMessage(
     hex.length === 2 * DIGEST_KEY_BYTES && /^[0-9a-f]+$/.test(hex),
     'a bad key for memory checksums',
   );
@@ -313,47 +324,56 @@ function decodeDigestKey(hex: string): string {
 }
 
 function decodeDisks(disks: readonly dwcp.IMovedDisk[]): readonly DiskDescription[] {
-  check(disks.length <= DISKS_MAX, `${disks.length} disks`);
+  requireValidMessage(disks.length <= DISKS_MAX, `${disks.length} disks`);
   const names = new Set(disks.map(({ name }) => name));
-  check(names.size === disks.length, 'two disks with the same name');
+  requireValidMessage(names.size === disks.length, 'two disks with the same name');
   return disks.map((disk) => {
     const { name = '', format = '' } = disk;
-    check(/^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$/.test(name ?? ''), `disk name "${name}"`);
-    check(/^[a-z0-9]{1,16}$/.test(format ?? ''), `disk format "${format}"`);
-    const sizeBytes = integer(disk.sizeBytes, 'sizeBytes');
-    check(sizeBytes > 0, `a disk of ${sizeBytes} bytes`);
-    const usedBytes = integer(disk.usedBytes, 'usedBytes');
+    requireValidMessage(
+      /^[A-Za-z0-9_][A-Za-z0-9._-]{0,63}$/.test(name ?? ''),
+      `disk name "${name}"`,
+    );
+    requireValidMessage(/^[a-z0-9]{1,16}$/.test(format ?? ''), `disk format "${format}"`);
+    const sizeBytes = requireWholeNumber(disk.sizeBytes, 'sizeBytes');
+    requireValidMessage(sizeBytes > 0, `a disk of ${sizeBytes} bytes`);
+    const usedBytes = requireWholeNumber(disk.usedBytes, 'usedBytes');
     return { name: name ?? '', format: format ?? '', sizeBytes, usedBytes };
   });
 }
 
-function decodeReply(reply: dwcp.IPrepareReply): MigrationMessage {
+function decodePrepareReply(reply: dwcp.IPrepareReply): MigrationMessage {
   if (reply.errorCode) {
-    const error = peerError(reply.errorCode, reply.errorMessage, reply.errorHint);
+    const error = decodePeerError(reply.errorCode, reply.errorMessage, reply.errorHint);
     return { type: 'prepareReply', outcome: failed(error) };
   }
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
-  const keyed = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
+  const digestKeyFields = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
   const held = reply.canRecheck ? ({ canRecheck: true } as const) : {};
-  const runs = {
+  const runCapabilities = {
     ...(reply.takesDigestRuns && ({ takesDigestRuns: true } as const)),
     ...(reply.takesDiskRuns && ({ takesDiskRuns: true } as const)),
   };
-  return { type: 'prepareReply', outcome: succeeded(endpoint), ...keyed, ...runs, ...held };
+  return {
+    type: 'prepareReply',
+    outcome: succeeded(endpoint),
+    ...digestKeyFields,
+    ...runCapabilities,
+    ...held,
+  };
 }
 
 function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage {
   const digests = decodeDigests(block);
-  if (typeof digests === 'string') check(false, digests);
+  if (typeof digests === 'string') requireValidMessage(false, digests);
   return {
     type: 'digestBlock',
-    firstPage: integer(block.firstPage, 'firstPage'),
+    firstPage: requireWholeNumber(block.firstPage, 'firstPage'),
     digests,
     last: block.last ?? false,
   };
 }
 
-function peerError(
+function decodePeerError(
   code: string | null | undefined,
   message: string | null | undefined,
   hint: string | null | undefined,
@@ -367,14 +387,17 @@ function peerError(
 }
 
 function json(text: string): Readonly<Record<string, unknown>> {
-  check(text.length <= JSON_BYTES_MAX, 'a JSON field over 64 KiB');
+  requireValidMessage(text.length <= JSON_FIELD_BYTES_MAX, 'a JSON field over 64 KiB');
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch {
     value = null;
   }
-  check(typeof value === 'object' && value !== null && !Array.isArray(value), 'a bad JSON field');
+  requireValidMessage(
+    typeof value === 'object' && value !== null && !Array.isArray(value),
+    'a bad JSON field',
+  );
   return value as Readonly<Record<string, unknown>>;
 }
 
@@ -382,17 +405,17 @@ function json(text: string): Readonly<Record<string, unknown>> {
  * Validates how long the source asks us to wait for a broken link, and caps it, so that an
  * unreachable source ties up this host's memory for at most an hour.
  */
-function resumeGrace(value: number | null | undefined): number {
-  return Math.min(RESUME_GRACE_MS_MAX, integer(value, 'resumeGraceMs'));
+function decodeResumeGraceMs(value: number | null | undefined): number {
+  return Math.min(RESUME_GRACE_MS_MAX, requireWholeNumber(value, 'resumeGraceMs'));
 }
 
-function integer(value: number | null | undefined, name: string): number {
+function requireWholeNumber(value: number | null | undefined, name: string): number {
   const number = value ?? 0;
-  check(Number.isSafeInteger(number) && number >= 0, `${name} ${number}`);
+  requireValidMessage(Number.isSafeInteger(number) && number >= 0, `${name} ${number}`);
   return number;
 }
 
-function check(condition: boolean, what: string): asserts condition {
+function requireValidMessage(condition: boolean, what: string): asserts condition {
   if (!condition)
     throw new DwcpError(
       'ERR_DWCP_PROTOCOL',

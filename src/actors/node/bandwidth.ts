@@ -15,36 +15,36 @@ export class BandwidthTable {
   readonly #view: NodeView;
   readonly #links: LinkTable;
   /** The limit for peers without a limit of their own. */
-  readonly #default: number;
-  readonly #ofPeer = new Map<string, number>();
-  readonly #ofMigration = new Map<string, MigrationLimit>();
+  readonly #defaultBytesPerSec: number;
+  readonly #limitByPeer = new Map<string, number>();
+  readonly #limitByMigration = new Map<string, MigrationLimit>();
   readonly #cpuCaps = new Map<string, number>();
 
   constructor(view: NodeView, links: LinkTable, defaultBytesPerSec: number) {
     this.#view = view;
     this.#links = links;
-    this.#default = defaultBytesPerSec;
+    this.#defaultBytesPerSec = defaultBytesPerSec;
   }
 
   /** Sets the bandwidth limit for a peer. It is kept across disconnections. */
   setPeer(peer: string, bytesPerSec: number): void {
-    this.#ofPeer.set(peer, bytesPerSec);
+    this.#limitByPeer.set(peer, bytesPerSec);
     this.apply(peer);
   }
 
   hasMigrationTo(peer: string): boolean {
-    return [...this.#ofMigration.values()].some((limit) => limit.peer === peer);
+    return [...this.#limitByMigration.values()].some((limit) => limit.peer === peer);
   }
 
   setMigration(migrationId: string, peer: string, bytesPerSec: number): void {
-    this.#ofMigration.set(migrationId, { peer, bytesPerSec });
+    this.#limitByMigration.set(migrationId, { peer, bytesPerSec });
     this.apply(peer);
   }
 
   forget(migrationId: string): void {
-    const limit = this.#ofMigration.get(migrationId);
+    const limit = this.#limitByMigration.get(migrationId);
     if (limit === undefined) return;
-    this.#ofMigration.delete(migrationId);
+    this.#limitByMigration.delete(migrationId);
     this.apply(limit.peer);
   }
 
@@ -56,24 +56,25 @@ export class BandwidthTable {
 
   /** Follows migrations that began or ceased to hold, which changes whose limits count. */
   review(): void {
-    for (const { peer } of this.#ofMigration.values()) {
-      if (this.#effective(peer) !== this.#view.bandwidth.get(peer)) this.apply(peer);
+    for (const { peer } of this.#limitByMigration.values()) {
+      if (this.#effective(peer) !== this.#view.bandwidthLimitByPeer.get(peer)) this.apply(peer);
     }
   }
 
   apply(peer: string): void {
     const bytesPerSec = this.#effective(peer);
-    this.#view.bandwidth.set(peer, bytesPerSec);
+    this.#view.bandwidthLimitByPeer.set(peer, bytesPerSec);
     const operatorsBytesPerSec = this.#operatorsLimit(peer);
-    this.#links.setMaxBandwidth(peer, { bytesPerSec, operatorsBytesPerSec });
+    this.#links.setMaxBandwidth(peer, { bytesPerSec, configuredBytesPerSec: operatorsBytesPerSec });
   }
 
   #operatorsLimit(peer: string): number {
-    const limits = [this.#ofPeer.get(peer) ?? this.#default];
-    const onLink = [...this.#ofMigration].filter(([, limit]) => limit.peer === peer);
+    const limits = [this.#limitByPeer.get(peer) ?? this.#defaultBytesPerSec];
+    const migrationsOnLink = [...this.#limitByMigration].filter(([, limit]) => limit.peer === peer);
     // The low limit of a held migration must not slow down the others for hours.
-    const active = onLink.filter(([migrationId]) => !this.#view.isHolding(migrationId));
-    for (const [, limit] of active.length > 0 ? active : onLink) limits.push(limit.bytesPerSec);
+    const active = migrationsOnLink.filter(([migrationId]) => !this.#view.isHolding(migrationId));
+    for (const [, limit] of active.length > 0 ? active : migrationsOnLink)
+      limits.push(limit.bytesPerSec);
     return limits.reduce(lowestLimit);
   }
 

@@ -10,18 +10,18 @@ export interface CpuBudget {
   readonly usedUs: () => number;
 }
 
-const INTERVAL_US = 200_000;
-const TOLERANCE = 0.05;
+const GOVERNOR_TICK_US = 200_000;
+const CAP_CHANGE_RATIO_MIN = 0.05;
 
 export class LinkGovernor {
   readonly #budget: CpuBudget;
   readonly #links: ReadonlyMap<string, BulkLink>;
   readonly #bandwidth: BandwidthTable;
   readonly #governor: CpuGovernor;
-  readonly #sentBytes = new Map<string, number>();
-  readonly #caps = new Map<string, number>();
-  #usedUs: number;
-  #sampledUs: number;
+  readonly #sentBytesByPeer = new Map<string, number>();
+  readonly #bandwidthCapByPeer = new Map<string, number>();
+  #lastCpuUs: number;
+  #sampledAtUs: number;
 
   constructor(
     budget: CpuBudget,
@@ -33,8 +33,8 @@ export class LinkGovernor {
     this.#links = links;
     this.#bandwidth = bandwidth;
     this.#governor = new CpuGovernor(budget.maxCpuPercent);
-    this.#usedUs = budget.usedUs();
-    this.#sampledUs = context.nowUs();
+    this.#lastCpuUs = budget.usedUs();
+    this.#sampledAtUs = context.nowUs();
     this.#scheduleTick(context);
   }
 
@@ -42,19 +42,19 @@ export class LinkGovernor {
     const usedUs = this.#budget.usedUs();
     const sent = [...this.#links].map(([peer, bulk]) => {
       const total = bulk.counters().wireBytesSent;
-      const before = this.#sentBytes.get(peer) ?? 0;
-      this.#sentBytes.set(peer, total);
+      const before = this.#sentBytesByPeer.get(peer) ?? 0;
+      this.#sentBytesByPeer.set(peer, total);
       // The counter restarts at 0 when the link reconnects.
       return { peer, bytes: total >= before ? total - before : total };
     });
     const sentBytes = sent.reduce((sum, each) => sum + each.bytes, 0);
     const cap = this.#governor.step({
-      elapsedUs: context.nowUs() - this.#sampledUs,
-      cpuUs: usedUs - this.#usedUs,
+      elapsedUs: context.nowUs() - this.#sampledAtUs,
+      cpuUs: usedUs - this.#lastCpuUs,
       sentBytes,
     });
-    this.#usedUs = usedUs;
-    this.#sampledUs = context.nowUs();
+    this.#lastCpuUs = usedUs;
+    this.#sampledAtUs = context.nowUs();
     if (cap > 0) this.#divideBandwidth(cap, sent);
     this.#scheduleTick(context);
   }
@@ -67,19 +67,19 @@ export class LinkGovernor {
     cap: number,
     sent: readonly { readonly peer: string; readonly bytes: number }[],
   ): void {
-    const busy = sent.filter(({ bytes }) => bytes > 0).length;
+    const busyLinkCount = sent.filter(({ bytes }) => bytes > 0).length;
     for (const { peer, bytes } of sent) {
-      const share = Math.round(cap / (bytes > 0 ? busy : busy + 1));
-      const current = this.#caps.get(peer) ?? 0;
+      const share = Math.round(cap / (bytes > 0 ? busyLinkCount : busyLinkCount + 1));
+      const current = this.#bandwidthCapByPeer.get(peer) ?? 0;
       // Changing the rate empties the link's token bucket, so small corrections are not worth
       // making.
-      if (Math.abs(share - current) <= current * TOLERANCE) continue;
-      this.#caps.set(peer, share);
+      if (Math.abs(share - current) <= current * CAP_CHANGE_RATIO_MIN) continue;
+      this.#bandwidthCapByPeer.set(peer, share);
       this.#bandwidth.setCpuCap(peer, share);
     }
   }
 
   #scheduleTick(context: NodeContext): void {
-    context.setTimer('govern', context.nowUs() + INTERVAL_US, { type: 'govern' });
+    context.setTimer('govern', context.nowUs() + GOVERNOR_TICK_US, { type: 'govern' });
   }
 }

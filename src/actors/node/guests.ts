@@ -5,12 +5,12 @@
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
-import { firstBeatUs, nextBeatUs } from '../../util/beat.ts';
+import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/beat.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
-import { isReported, RunReports } from './custody/run-reports.ts';
-import { freeOffsetUs, isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
+import { RunReports, shouldReportImages } from './custody/run-reports.ts';
+import { freePollOffsetUs, isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
   GuestMessage,
   GuestRecorded,
@@ -23,7 +23,7 @@ import { type NodeActorOptions, reportFault } from './options.ts';
 
 const POLL_INTERVAL_US = 200_000;
 /** For the changes that no event reports, such as a hot-plugged device that blocks migration. */
-const POLL_ALL_EVERY_US = 3_000_000;
+const FULL_POLL_INTERVAL_US = 3_000_000;
 /**
  * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
  * and block the command that resumes the VM.
@@ -37,15 +37,15 @@ export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeConte
 export class GuestTable {
   readonly #options: NodeActorOptions;
   readonly #proposeUntilApplied: ProposeUntilApplied;
-  readonly #reports: RunReports;
+  readonly #runReports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #pendingPolls = new WeakMap<Guest, number>();
-  #polledUs = -POLL_ALL_EVERY_US;
+  #lastPollAtUs = -FULL_POLL_INTERVAL_US;
 
   constructor(options: NodeActorOptions, proposeUntilApplied: ProposeUntilApplied) {
     this.#options = options;
     this.#proposeUntilApplied = proposeUntilApplied;
-    this.#reports = new RunReports(options.id, options.ownership, options.volumes?.registry);
+    this.#runReports = new RunReports(options.id, options.ownership, options.volumes?.registry);
   }
 
   get(name: string): ManagedGuest | undefined {
@@ -65,11 +65,11 @@ export class GuestTable {
       case 'observed':
         return this.#onStateObserved(message.guest, message.state, message.workload);
       case 'confirmedState':
-        return message.runs ? undefined : this.#resumeConfirmed(message.guest, context);
+        return message.isRunning ? undefined : this.#resumeConfirmed(message.guest, context);
       case 'poll':
         return this.#poll(context);
       default:
-        return this.#reports.receive(message, context);
+        return this.#runReports.receive(message, context);
     }
   }
 
@@ -79,8 +79,8 @@ export class GuestTable {
    */
   afterReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
-    if (managed && isReported(managed, this.#options.view))
-      this.#reports.flush(managed, next, context);
+    if (managed && shouldReportImages(managed, this.#options.view))
+      this.#runReports.flush(managed, next, context);
     else context.effect(next);
   }
 
@@ -141,7 +141,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (!outcome.ok || managed?.guest !== guest) return context.effect(() => done(outcome));
     this.forget(name);
-    this.#options.ends?.add(name, managed.epoch, 'stopped');
+    this.#options.endReports?.add(name, managed.epoch, 'stopped');
     this.ended(name, managed.epoch, context, () => done(outcome));
   }
 
@@ -200,11 +200,11 @@ export class GuestTable {
 
   #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     const { name } = guest.reference;
-    this.#options.view.machines.set(name, guest.description.machine);
-    const idle = { migrationId: null, isGone: false, needsResume: false };
+    this.#options.view.machineFactsByVm.set(name, guest.description.machine);
+    const idle = { migrationId: null, hasExited: false, needsResume: false };
     if (this.#guests.size === 0) this.#pollLater(context);
-    const offsetUs = freeOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
-    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, offsetUs, ...idle });
+    const offsetUs = freePollOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
+    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, pollOffsetUs: offsetUs, ...idle });
     context.effect(() => this.#options.offRecords.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void exited(null)));
@@ -218,14 +218,14 @@ export class GuestTable {
    */
   received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     this.manage(guest, epoch, context, state);
-    this.#reports.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
+    this.#runReports.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
   }
 
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
   forget(name: string): void {
     this.#guests.delete(name);
     this.#options.view.hideGuest(name);
-    this.#options.view.machines.delete(name);
+    this.#options.view.machineFactsByVm.delete(name);
     this.#options.view.endedInMigration.delete(name);
   }
 
@@ -237,7 +237,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
     managed.migrationId = null;
-    if (managed.isGone) this.#onExited(managed.guest, context);
+    if (managed.hasExited) this.#onExited(managed.guest, context);
     else this.#recordEpoch(managed, context);
   }
 
@@ -255,7 +255,7 @@ export class GuestTable {
     const { guest } = managed;
     // If the state cannot be read, assume that the VM may be paused.
     const read = context.completion<GuestState>((state) => {
-      return { type: 'confirmedState', guest, runs: state.ok && state.value === 'running' };
+      return { type: 'confirmedState', guest, isRunning: state.ok && state.value === 'running' };
     });
     context.effect(() => guest.state(read));
     // That reading may take in a change, for which the next poll would then not look.
@@ -295,12 +295,13 @@ export class GuestTable {
   }
 
   #poll(context: NodeContext): void {
-    const [lastUs, nowUs] = [this.#polledUs, context.nowUs()];
-    this.#polledUs = nowUs;
+    const [lastUs, nowUs] = [this.#lastPollAtUs, context.nowUs()];
+    this.#lastPollAtUs = nowUs;
     for (const managed of this.#guests.values()) {
-      const isDue = nowUs >= firstBeatUs(lastUs, POLL_ALL_EVERY_US, managed.offsetUs);
+      const isDue =
+        nowUs >= firstAlignedTickUs(lastUs, FULL_POLL_INTERVAL_US, managed.pollOffsetUs);
       if (isDue || !this.#isUnchanged(managed)) this.#pollState(managed.guest, context);
-      if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
+      if (shouldReportImages(managed, this.#options.view)) this.#runReports.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
   }
@@ -312,7 +313,9 @@ export class GuestTable {
   }
 
   #pollLater(context: NodeContext): void {
-    context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
+    context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), {
+      type: 'poll',
+    });
   }
 
   /** Closes the handles and leaves the VMs running, because VMs outlive their agent. */
@@ -327,11 +330,11 @@ export class GuestTable {
     this.#options.view.hideGuest(name);
     // If the VM is migrating, only note that its process is gone. The `onMigrationFailed` method cleans up
     // later if the migration fails.
-    managed.isGone = true;
+    managed.hasExited = true;
     if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
     this.forget(name);
-    const isWithHost = this.#options.view.shutdown !== null && !managed.isStopping;
-    if (isWithHost) return this.#endedWithHost(name, managed.epoch, context);
+    const isHostShutdown = this.#options.view.shutdownStage !== null && !managed.isStopping;
+    if (isHostShutdown) return this.#endedWithHost(name, managed.epoch, context);
     context.effect(() => reportExit(managed, this.#options));
     this.ended(name, managed.epoch, context);
   }
@@ -341,9 +344,9 @@ export class GuestTable {
    * return. Otherwise the next agent finds its off note, and unregisters it.
    */
   #endedWithHost(name: string, epoch: number, context: NodeContext): void {
-    const { ends, view, offRecords, storage, log } = this.#options;
+    const { endReports, view, offRecords, storage, log } = this.#options;
     log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
-    ends?.add(name, epoch, 'hostDown');
+    endReports?.add(name, epoch, 'hostDown');
     if (!view.canFailOver(name)) return this.ended(name, epoch, context);
     context.effect(() => {
       offRecords.ended(name, epoch);
@@ -370,17 +373,17 @@ export class GuestTable {
   }
 
   #pollState(guest: Guest, context: NodeContext): void {
-    const count = (delta: number): void =>
+    const addPendingPolls = (delta: number): void =>
       void this.#pendingPolls.set(guest, (this.#pendingPolls.get(guest) ?? 0) + delta);
     if (this.#pendingPolls.get(guest) === PENDING_POLLS_MAX) return;
-    count(1);
+    addPendingPolls(1);
     const observed = context.listener<{
       readonly state: GuestState;
       readonly workload: WorkloadReport | null;
     }>((observation) => ({ type: 'observed', guest, ...observation }));
     context.effect(() =>
       guest.state((state) => {
-        count(-1);
+        addPendingPolls(-1);
         if (!state.ok) return;
         guest.workload((workload) => {
           observed({ state: state.value, workload: workload.ok ? workload.value : null });
@@ -394,7 +397,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     const { view } = this.#options;
-    if (guest.needs !== undefined) view.needs.set(name, guest.needs);
+    if (guest.needs !== undefined) view.needsByVm.set(name, guest.needs);
     view.showGuest(statusOf(managed, state, workload, view));
   }
 }

@@ -1,7 +1,7 @@
 /** The links that are up, by peer. */
 import type { dwcp } from '#wire';
 import type { LinkMode } from '../../api.ts';
-import type { LinkLimit } from '../../protocols/link/encoding.ts';
+import type { LinkBandwidthLimit } from '../../protocols/link/encoding.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { SessionLink } from '../migration/shell.ts';
@@ -11,7 +11,7 @@ export class LinkTable {
   readonly #view: NodeView;
   readonly #links = new Map<string, SessionLink>();
   /** The size of the latest transfer to each peer whose link was down when it began. */
-  readonly #unannounced = new Map<string, number>();
+  readonly #unannouncedBytesByPeer = new Map<string, number>();
 
   constructor(view: NodeView) {
     this.#view = view;
@@ -26,7 +26,7 @@ export class LinkTable {
     const entry: SessionLink = { link, bulk };
     this.#links.set(peer, entry);
     this.#view.links.set(peer, bulk);
-    this.#view.problems.delete(peer);
+    this.#view.linkProblemByPeer.delete(peer);
     this.#view.events$.next({ type: 'peerUp', peer, detail: peerRestarted ? 'restarted' : '' });
     return entry;
   }
@@ -34,14 +34,14 @@ export class LinkTable {
   down(peer: string, error: DwcpError): void {
     this.#links.delete(peer);
     this.#view.links.delete(peer);
-    this.#view.problems.set(peer, error);
+    this.#view.linkProblemByPeer.set(peer, error);
     this.#view.events$.next({ type: 'peerDown', peer, detail: error.message });
   }
 
   /** Records why a connected peer's link cannot carry memory. Null clears the problem. */
   setProblem(peer: string, error: DwcpError | null): void {
-    if (error === null) this.#view.problems.delete(peer);
-    else this.#view.problems.set(peer, error);
+    if (error === null) this.#view.linkProblemByPeer.delete(peer);
+    else this.#view.linkProblemByPeer.set(peer, error);
   }
 
   /** The envelope is dropped while the peer is disconnected. */
@@ -51,14 +51,14 @@ export class LinkTable {
 
   /** In a large cluster the link may not exist yet. It is then told by `announce`. */
   willSend(peer: string, bytes: number): void {
-    this.#unannounced.set(peer, bytes);
+    this.#unannouncedBytesByPeer.set(peer, bytes);
     this.announce(peer);
   }
 
   announce(peer: string): void {
-    const [bytes, link] = [this.#unannounced.get(peer), this.#links.get(peer)?.link];
+    const [bytes, link] = [this.#unannouncedBytesByPeer.get(peer), this.#links.get(peer)?.link];
     if (bytes === undefined || link === undefined) return;
-    this.#unannounced.delete(peer);
+    this.#unannouncedBytesByPeer.delete(peer);
     link.tell({ type: 'willSend', bytes });
   }
 
@@ -66,7 +66,7 @@ export class LinkTable {
     this.#links.get(peer)?.link.tell({ type: 'setMode', policy });
   }
 
-  setMaxBandwidth(peer: string, limit: LinkLimit): void {
+  setMaxBandwidth(peer: string, limit: LinkBandwidthLimit): void {
     this.#links.get(peer)?.link.tell({ type: 'setMaxBandwidth', ...limit });
   }
 }

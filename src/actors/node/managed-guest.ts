@@ -14,8 +14,8 @@ export interface ManagedGuest {
   /** The VM's current outgoing migration, or null. */
   migrationId: string | null;
   /** Shifts the VM's periodic checks against those of other VMs. */
-  readonly offsetUs: number;
-  isGone: boolean;
+  readonly pollOffsetUs: number;
+  hasExited: boolean;
   /** An operator asked to stop the VM, so its exit is not reported as a fault. */
   isStopping?: true;
   /** The guest is shutting down with this host. If it migrated now, it would stay off. */
@@ -31,14 +31,15 @@ export interface ManagedGuest {
  * How many VMs share a beat before the next one is used. Asking all at once would wake all their
  * QEMUs, which then keep the agent from the processor.
  */
-const VMS_PER_BEAT = 7;
+const VMS_PER_POLL_TICK = 7;
 
 /** The first beat that has room for another VM. Offsets beyond a check's period wrap around. */
-export function freeOffsetUs(guests: Iterable<ManagedGuest>, beatUs: number): number {
+export function freePollOffsetUs(guests: Iterable<ManagedGuest>, beatUs: number): number {
   const counts = new Map<number, number>();
-  for (const { offsetUs } of guests) counts.set(offsetUs, (counts.get(offsetUs) ?? 0) + 1);
+  for (const { pollOffsetUs } of guests)
+    counts.set(pollOffsetUs, (counts.get(pollOffsetUs) ?? 0) + 1);
   let offsetUs = 0;
-  while (counts.get(offsetUs) === VMS_PER_BEAT) offsetUs += beatUs;
+  while (counts.get(offsetUs) === VMS_PER_POLL_TICK) offsetUs += beatUs;
   return offsetUs;
 }
 

@@ -66,7 +66,7 @@ export type NodeCommand =
       readonly guestName: string;
       readonly force: boolean;
       /** The host's shutdown asks, not an operator, so the VM is still meant to run. */
-      readonly isByHost?: boolean;
+      readonly isHostShutdown?: boolean;
       readonly done: Completion<void>;
     }
   /** Lets a paused guest shut down with its host. Send it right after catching up with the log. */
@@ -145,7 +145,7 @@ export interface RecordRemoved {
  * A command to stop or release a VM that may now proceed. It was waiting until the VM's current
  * disk files were recorded in the replicated log, or until that timed out.
  */
-export interface ReportedCommand {
+export interface ReadyStopOrRelease {
   readonly type: 'reported';
   readonly command: Extract<NodeCommand, { readonly type: 'stopGuest' | 'release' }>;
   /** Until when a stop waits for the VM's held migration to end. */
@@ -159,7 +159,7 @@ export type GuestMessage =
   | RecordRemoved
   | { readonly type: 'guestExited'; readonly guest: Guest }
   /** Whether a guest runs, asked after the log confirmed this host as its owner. */
-  | { readonly type: 'confirmedState'; readonly guest: Guest; readonly runs: boolean }
+  | { readonly type: 'confirmedState'; readonly guest: Guest; readonly isRunning: boolean }
   | {
       readonly type: 'observed';
       readonly guest: Guest;
@@ -199,11 +199,11 @@ export interface OwnershipConfirmation {
 export type ClaimCommand = Extract<NodeCommand, { readonly type: 'claim' }>;
 
 /** Messages about VMs whose processes did not respond when the node started. */
-export type SearchMessage =
+export type GuestSearchMessage =
   | SearchResult
   | { readonly type: 'searchAgain'; readonly unresponsive: UnresponsiveGuest };
 
-export type LogReport =
+export type OwnershipLogMessage =
   | OwnershipChanged
   | RetriedCommandAnswer
   | OwnershipConfirmation
@@ -214,8 +214,8 @@ export type LogReport =
    */
   | { readonly type: 'insist'; readonly command: OwnershipCommand }
   | { readonly type: 'insistAgain' }
-  /** This host was removed from the cluster, or absent from its recovery. It may run only `kept`. */
-  | { readonly type: 'removed'; readonly kept?: readonly string[]; readonly done: () => void }
+  /** This host was removed from the cluster, or absent from its recovery. It may run only `allowedVms`. */
+  | { readonly type: 'removed'; readonly allowedVms?: readonly string[]; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };
 
 export type SessionReport =
@@ -244,12 +244,12 @@ export type SessionReport =
 export type NodeMessage =
   | LinkReport
   | NodeCommand
-  | ReportedCommand
+  | ReadyStopOrRelease
   | GuestMessage
-  | LogReport
+  | OwnershipLogMessage
   | SessionReport
   | LinkModeMessage
-  | SearchMessage
+  | GuestSearchMessage
   | { readonly type: 'govern' };
 
 export type NodeContext = ActorContext<NodeMessage>;

@@ -11,14 +11,14 @@ import type { LinkTable } from './links.ts';
 import type { LinkModeMessage, NodeCommand, NodeContext } from './messages.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 
-type Policy = LinkMode | 'auto';
+type LinkModePolicy = LinkMode | 'auto';
 
-const PREFIX = 'mode/';
+const LINK_MODE_KEY_PREFIX = 'mode/';
 
-export class ModeTable {
+export class LinkModeTable {
   readonly #options: NodeActorOptions;
   readonly #links: LinkTable;
-  readonly #policies = new Map<string, Policy>();
+  readonly #policies = new Map<string, LinkModePolicy>();
 
   constructor(options: NodeActorOptions, links: LinkTable, context: NodeContext) {
     this.#options = options;
@@ -26,7 +26,7 @@ export class ModeTable {
     const read = context.completion<readonly StoredRecord[]>((outcome) => {
       return { type: 'modesRead', outcome };
     });
-    context.effect(() => options.storage.list(PREFIX, read));
+    context.effect(() => options.storage.list(LINK_MODE_KEY_PREFIX, read));
   }
 
   receive(
@@ -40,7 +40,9 @@ export class ModeTable {
           return { type: 'modeStored', peer, policy, outcome, done };
         });
         const value = new TextEncoder().encode(JSON.stringify({ policy }));
-        return context.effect(() => this.#options.storage.put(`${PREFIX}${peer}`, value, stored));
+        return context.effect(() =>
+          this.#options.storage.put(`${LINK_MODE_KEY_PREFIX}${peer}`, value, stored),
+        );
       }
       case 'modeStored':
         if (message.outcome.ok) this.#setPolicy(message.peer, message.policy);
@@ -63,14 +65,14 @@ export class ModeTable {
 
   report(peer: string, status: LinkModeStatus): void {
     const { view } = this.#options;
-    const before = view.modes.get(peer);
-    view.modes.set(peer, status);
+    const before = view.linkModeByPeer.get(peer);
+    view.linkModeByPeer.set(peer, status);
     const { change } = status;
     if (change === null || change === before?.change) return;
     view.events$.next({ type: 'linkMode', peer, change });
   }
 
-  #setPolicy(peer: string, policy: Policy): void {
+  #setPolicy(peer: string, policy: LinkModePolicy): void {
     this.#policies.set(peer, policy);
     this.apply(peer);
   }
@@ -80,7 +82,7 @@ export class ModeTable {
    * unreadable record is logged and ignored.
    */
   #restorePolicy(key: string, value: Uint8Array): void {
-    const peer = key.slice(PREFIX.length);
+    const peer = key.slice(LINK_MODE_KEY_PREFIX.length);
     const policy = parsePolicy(value);
     if (policy !== null && !this.#policies.has(peer)) return this.#setPolicy(peer, policy);
     if (policy !== null) return;
@@ -92,7 +94,7 @@ export class ModeTable {
   }
 }
 
-function parsePolicy(value: Uint8Array): Policy | null {
+function parsePolicy(value: Uint8Array): LinkModePolicy | null {
   try {
     const { policy } = JSON.parse(new TextDecoder().decode(value)) as { readonly policy: unknown };
     if (policy === 'auto') return policy;

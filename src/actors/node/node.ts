@@ -4,25 +4,25 @@ import { unreachable } from '../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { SpawnOptions } from '../host/system.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
-import { UNKNOWN_PARAMETERS } from '../migration/parameters.ts';
+import { PLACEHOLDER_PARAMETERS } from '../migration/parameters.ts';
 import { BandwidthTable } from './bandwidth.ts';
 import { Claims } from './custody/claims.ts';
 import { LinkGovernor } from './governor.ts';
 import { GuestTable } from './guests.ts';
 import { LinkTable } from './links.ts';
 import type { MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
-import { Admission } from './migrations/admission.ts';
+import { MigrationAdmission } from './migrations/admission.ts';
 import { DryRuns } from './migrations/dry-run.ts';
 import { HeldMigrations } from './migrations/held-migrations.ts';
-import { NodeInbox } from './migrations/inbox.ts';
+import { MigrationInbox } from './migrations/inbox.ts';
 import { MigrationQueue } from './migrations/queue.ts';
 import { SessionTable } from './migrations/sessions.ts';
-import { ModeTable } from './modes.ts';
-import { Operations } from './operations.ts';
+import { LinkModeTable } from './modes.ts';
+import { OperatorCommands } from './operations.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { NodeOwnership } from './ownership.ts';
 import type { Recovery } from './recovery.ts';
-import { NodeSearch, type SearchResult } from './search.ts';
+import { type SearchResult, UnresponsiveVmSearch } from './search.ts';
 
 export type { MigrateCommand, NodeMessage } from './messages.ts';
 export type { NodeActorOptions } from './options.ts';
@@ -47,17 +47,17 @@ export class NodeState {
   readonly #guests: GuestTable;
   readonly #links: LinkTable;
   readonly #sessions: SessionTable;
-  readonly #operations: Operations;
-  readonly #holds: HeldMigrations;
+  readonly #operations: OperatorCommands;
+  readonly #heldMigrations: HeldMigrations;
   readonly #claims: Claims;
   readonly #queue: MigrationQueue;
   readonly #dryRuns: DryRuns;
-  readonly #inbox: NodeInbox;
+  readonly #inbox: MigrationInbox;
   readonly #ownership: NodeOwnership;
   readonly #bandwidth: BandwidthTable;
-  readonly #modes: ModeTable;
+  readonly #linkModes: LinkModeTable;
   readonly #governor: LinkGovernor | null;
-  readonly #search: NodeSearch;
+  readonly #unresponsiveSearch: UnresponsiveVmSearch;
   readonly #options: NodeActorOptions;
 
   constructor(options: NodeActorOptions, context: NodeContext) {
@@ -66,7 +66,7 @@ export class NodeState {
     const guests = new GuestTable(options, proposeUntilApplied);
     const links = new LinkTable(options.view);
     const sessions = new SessionTable(options, guests, links);
-    const admission = new Admission(options, guests, links, sessions);
+    const admission = new MigrationAdmission(options, guests, links, sessions);
     this.#options = options;
     this.#guests = guests;
     this.#links = links;
@@ -74,19 +74,19 @@ export class NodeState {
     const bandwidth = new BandwidthTable(options.view, links, options.maxBandwidth ?? 0);
     const migrationBandwidth = options.migrationBandwidth ?? 0;
     this.#bandwidth = bandwidth;
-    this.#modes = new ModeTable(options, links, context);
+    this.#linkModes = new LinkModeTable(options, links, context);
     this.#ownership = new NodeOwnership(options, guests, sessions, context);
     const queue = new MigrationQueue({
       options,
       startedAtUs: context.nowUs(),
       admission,
       sessions,
-      isUnsettled: (guestName) => this.#ownership.isUnsettled(guestName),
+      isOwnershipUnsettled: (guestName) => this.#ownership.isUnsettled(guestName),
       begin: (command, callerContext) => this.#operations.begin(command, callerContext),
     });
     this.#queue = queue;
-    this.#holds = new HeldMigrations(options.id, guests, sessions, queue);
-    this.#operations = new Operations({
+    this.#heldMigrations = new HeldMigrations(options.id, guests, sessions, queue);
+    this.#operations = new OperatorCommands({
       options,
       queue,
       guests,
@@ -97,15 +97,20 @@ export class NodeState {
       migrationBandwidth,
     });
     this.#governor =
-      options.cpu === undefined
+      options.cpuBudget === undefined
         ? null
-        : new LinkGovernor(options.cpu, options.view.links, bandwidth, context);
+        : new LinkGovernor(options.cpuBudget, options.view.links, bandwidth, context);
     const tables = { guests, links, sessions, admission };
     this.#claims = new Claims({ options, ...tables });
     this.#dryRuns = new DryRuns(options, tables);
-    this.#inbox = new NodeInbox(options, { ...tables, dryRuns: this.#dryRuns });
+    this.#inbox = new MigrationInbox(options, { ...tables, dryRuns: this.#dryRuns });
     const { hypervisors, recovery, view } = options;
-    this.#search = new NodeSearch(hypervisors, view.silent, recovery.unresponsive, context);
+    this.#unresponsiveSearch = new UnresponsiveVmSearch(
+      hypervisors,
+      view.unresponsivePidByVm,
+      recovery.unresponsive,
+      context,
+    );
     this.#recover(recovery, context);
   }
 
@@ -115,7 +120,7 @@ export class NodeState {
         const { peer, peerRestarted } = message;
         const link = this.#links.up(message);
         this.#bandwidth.apply(peer);
-        this.#modes.apply(peer);
+        this.#linkModes.apply(peer);
         this.#links.announce(peer);
         return this.#sessions.tellPeers(peer, { type: 'linkUp', link, peerRestarted });
       }
@@ -158,19 +163,19 @@ export class NodeState {
       case 'cancel':
         return this.#operations.cancel(message, context);
       case 'cutover':
-        return this.#holds.cutover(message.migrationId, message.done, context);
+        return this.#heldMigrations.cutover(message.migrationId, message.done, context);
       case 'dropCopies':
-        return this.#holds.dropCopiesFrom(message.from, message.done, context);
+        return this.#heldMigrations.dropCopiesFrom(message.from, message.done, context);
       case 'claim':
       case 'claimInput':
       case 'reviewClaims':
         return this.#claims.receive(message, context);
       case 'linkMode':
-        return this.#modes.report(message.peer, message.status);
+        return this.#linkModes.report(message.peer, message.status);
       case 'setLinkMode':
       case 'modesRead':
       case 'modeStored':
-        return this.#modes.receive(message, context);
+        return this.#linkModes.receive(message, context);
       case 'setMaxBandwidth':
         return this.#bandwidth.setPeer(message.peer, message.bytesPerSec);
       case 'setMigrationBandwidth': {
@@ -178,7 +183,7 @@ export class NodeState {
         return this.#operations.limit(migrationId, bytesPerSec, done, context);
       }
       case 'searchAgain':
-        return this.#search.search(message.unresponsive, context);
+        return this.#unresponsiveSearch.search(message.unresponsive, context);
       case 'searched':
         return this.#onSearchResult(message, context);
       case 'govern':
@@ -186,7 +191,7 @@ export class NodeState {
       case 'received':
         return this.#guests.received(message.guest, message.epoch, message.state, context);
       case 'removed':
-        return this.#ownership.removed(message.kept ?? [], message.done, context);
+        return this.#ownership.removed(message.allowedVms ?? [], message.done, context);
       case 'stopGuest':
       case 'release': {
         const reported = context.completion<void>(() => ({ type: 'reported', command: message }));
@@ -200,7 +205,7 @@ export class NodeState {
         const { command } = message;
         const { guestName, done } = command;
         if (command.type === 'release') return this.#operations.release(guestName, done, context);
-        if (this.#holds.postponesStop(message, context)) return;
+        if (this.#heldMigrations.postponesStop(message, context)) return;
         return this.#operations.stopGuest(command, context);
       }
       case 'resumeGuest':
@@ -208,7 +213,7 @@ export class NodeState {
       case 'guestExited':
         this.#guests.receive(message, context);
         this.#claims.guestExited(message.guest.reference.name);
-        return this.#holds.guestExited(message.guest.reference.name);
+        return this.#heldMigrations.guestExited(message.guest.reference.name);
       case 'noted':
       case 'released':
       case 'recordRemoved':
@@ -270,7 +275,7 @@ export class NodeState {
   #sourceFinished(report: NodeMessage & { type: 'sourceFinished' }, context: NodeContext): void {
     const { migrationId, outcome } = report;
     const session = this.#sessions.get(migrationId);
-    if (outcome.ok && outcome.value.isPeerFull)
+    if (outcome.ok && outcome.value.willRequeue)
       this.#queue.refused(migrationIdOfAttempt(migrationId));
     this.#sessions.sourceFinished(migrationId, outcome, context);
     const stayed = outcome.ok && outcome.value.result.type === 'stayed';
@@ -323,7 +328,7 @@ export class NodeState {
   /** Completes the recovery of a VM that did not respond at startup. */
   #onSearchResult(searched: SearchResult, context: NodeContext): void {
     const { unresponsive } = searched;
-    const guest = this.#search.onSearchResult(searched, context);
+    const guest = this.#unresponsiveSearch.onSearchResult(searched, context);
     if (guest === undefined) return;
     const { name } = unresponsive.reference;
     if (unresponsive.type === 'arrival') {
@@ -332,7 +337,7 @@ export class NodeState {
     const { epoch, freezeRecord } = unresponsive;
     if (guest !== null) this.#guests.manage(guest, epoch, context);
     else {
-      this.#options.ends?.add(name, epoch, 'hostDown');
+      this.#options.endReports?.add(name, epoch, 'hostDown');
       this.#guests.ended(name, epoch, context);
     }
     if (freezeRecord !== null)
@@ -350,7 +355,7 @@ export class NodeState {
   ): void {
     const { migrationId, guestName, epoch, reference, to, postcopy, isOutdated = false } = record;
     const parameters = {
-      ...UNKNOWN_PARAMETERS,
+      ...PLACEHOLDER_PARAMETERS,
       migrationId,
       guestName,
       epoch,
@@ -361,7 +366,7 @@ export class NodeState {
       to,
       guest,
       reference,
-      isRestored: true,
+      isRestoredFrozen: true,
       isPostcopy: postcopy,
       isOutdated,
     };
@@ -375,7 +380,7 @@ export class NodeState {
     const { from, terms: parameters } = record;
     const { migrationId } = parameters;
     const begin = { type: 'partial', record } as const;
-    this.#sessions.spawnDestination({ migrationId, from, begin, arrived: guest }, context);
+    this.#sessions.spawnDestination({ migrationId, from, begin, recoveredGuest: guest }, context);
   }
 
   /** Recovers an outgoing migration that was in pre-copy when the agent stopped. */
@@ -383,7 +388,7 @@ export class NodeState {
     // Only a held migration's own bandwidth limit is stored. For others the host's default applies.
     const limit = record.asked?.maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
     this.#bandwidth.setMigration(record.terms.migrationId, record.to, limit);
-    this.#sessions.spawnSource({ ...record, guest, isResumed: true }, context);
+    this.#sessions.spawnSource({ ...record, guest, isResumedPrecopy: true }, context);
   }
 
   /**
@@ -393,6 +398,6 @@ export class NodeState {
   #settleArrival({ record, guest }: Recovery['arrivals'][number], context: NodeContext): void {
     const { migrationId, from } = record;
     const begin = { type: 'arrived', record, isAlive: guest !== null } as const;
-    this.#sessions.spawnDestination({ migrationId, from, begin, arrived: guest }, context);
+    this.#sessions.spawnDestination({ migrationId, from, begin, recoveredGuest: guest }, context);
   }
 }

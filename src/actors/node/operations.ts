@@ -1,13 +1,13 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
-import { refusalToHold } from '../../protocols/migration/unholdable.ts';
+import { tooManyHoldsError } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { newDigestKey } from '../ids.ts';
 import {
   buildMigrationParameters,
-  bytesOf,
   describeForMigration,
+  firstRoundBytesOf,
 } from '../migration/parameters.ts';
 import { tooLateToCancelError } from '../migration/shell.ts';
 import type { BandwidthTable } from './bandwidth.ts';
@@ -15,7 +15,7 @@ import type { GuestTable } from './guests.ts';
 import type { LinkTable } from './links.ts';
 import type { ManagedGuest } from './managed-guest.ts';
 import type { GuestDescribed, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
-import type { Admission } from './migrations/admission.ts';
+import type { MigrationAdmission } from './migrations/admission.ts';
 import type { MigrationQueue } from './migrations/queue.ts';
 import type { SessionTable } from './migrations/sessions.ts';
 import type { NodeActorOptions } from './options.ts';
@@ -24,7 +24,7 @@ export interface OperationDependencies {
   readonly options: NodeActorOptions;
   readonly guests: GuestTable;
   readonly sessions: SessionTable;
-  readonly admission: Admission;
+  readonly admission: MigrationAdmission;
   readonly queue: MigrationQueue;
   readonly bandwidth: BandwidthTable;
   readonly links: LinkTable;
@@ -32,7 +32,7 @@ export interface OperationDependencies {
   readonly migrationBandwidth: number;
 }
 
-export class Operations {
+export class OperatorCommands {
   readonly #dependencies: OperationDependencies;
 
   constructor(dependencies: OperationDependencies) {
@@ -46,7 +46,7 @@ export class Operations {
     const mayUseDirectPath = () =>
       this.#dependencies.options.view.flags.choose('direct-memory', migrationId);
     if (managed !== undefined)
-      return describe(
+      return requestGuestDescription(
         managed.guest,
         command,
         this.#dependencies.options,
@@ -67,10 +67,10 @@ export class Operations {
   migrate({ migrationId, described }: GuestDescribed, context: NodeContext): void {
     const { guests, sessions, admission, queue, bandwidth, links, migrationBandwidth } =
       this.#dependencies;
-    const begun = queue.activeAttempt(migrationId);
+    const attempt = queue.activeAttempt(migrationId);
     // The migration was cancelled while the VM's configuration was being read.
-    if (begun === null) return;
-    const { command } = begun;
+    if (attempt === null) return;
+    const { command } = attempt;
     const { guestName, options, mayWait = false, done } = command;
     const { to } = options;
     const refusal = admission.refusalToSend(guestName, to);
@@ -80,25 +80,26 @@ export class Operations {
     }
     const { guest, epoch } = managed;
     if (!described.ok) return queue.settle(migrationId, described.error, context);
-    const name = { migrationId: begun.id, transferId: command.transferId, epoch: epoch + 1 };
-    const agreed = buildMigrationParameters(
+    const name = { migrationId: attempt.id, transferId: command.transferId, epoch: epoch + 1 };
+    const builtParameters = buildMigrationParameters(
       name,
       described.value,
       options,
       this.#dependencies.options,
     );
-    if (!agreed.ok) return queue.settle(migrationId, agreed.error, context);
-    const holdRefusal = refusalToHold(agreed.value, to, sessions.heldTransfersTo(to));
+    if (!builtParameters.ok) return queue.settle(migrationId, builtParameters.error, context);
+    const holdRefusal = tooManyHoldsError(builtParameters.value, to, sessions.heldTransfersTo(to));
     if (holdRefusal !== null) return queue.settle(migrationId, holdRefusal, context);
-    if (queue.waitsForLink(migrationId, countTransfers(agreed.value, 'source'), context)) return;
+    if (queue.waitsForLink(migrationId, countTransfers(builtParameters.value, 'source'), context))
+      return;
     const parameters = {
-      ...agreed.value,
+      ...builtParameters.value,
       digestKey: newDigestKey(this.#dependencies.options.random),
     };
     // Beside another migration, a probe of the network would measure only its own share.
-    const isAlone = !bandwidth.hasMigrationTo(to);
+    const isAloneOnLink = !bandwidth.hasMigrationTo(to);
     bandwidth.setMigration(parameters.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
-    if (isAlone) links.willSend(to, bytesOf(parameters));
+    if (isAloneOnLink) links.willSend(to, firstRoundBytesOf(parameters));
     const { reference } = guest;
     const { flags } = this.#dependencies.options.view;
     const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');
@@ -124,30 +125,31 @@ export class Operations {
   }
 
   stopGuest(
-    { guestName, force, isByHost, done }: NodeMessage & { type: 'stopGuest' },
+    { guestName, force, isHostShutdown, done }: NodeMessage & { type: 'stopGuest' },
     context: NodeContext,
   ): void {
     const managed = this.#dependencies.guests.get(guestName);
     if (managed === undefined) return this.#refuseUnmanaged(guestName, done, context);
     const isAborted = this.#dependencies.sessions.sourceOf(guestName)?.holdStage?.() === 'aborting';
-    const isFree = managed.migrationId === null || isAborted;
-    const refusal = isFree ? null : refusalToRelease(guestName, managed);
+    const isStoppable = managed.migrationId === null || isAborted;
+    const refusal = isStoppable ? null : refusalToRelease(guestName, managed);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     const { guest, epoch } = managed;
-    const ends = isByHost ? null : this.#dependencies.options.ends;
-    if (isByHost) managed.isEndingWithHost = true;
+    const ends = isHostShutdown ? null : this.#dependencies.options.endReports;
+    if (isHostShutdown) managed.isEndingWithHost = true;
     else managed.isStopping = true;
     // The guest may outlive this agent, and the next one must not take its end for a loss.
-    const pressed: Completion<void> = (outcome) =>
+    const onPowerButtonPressed: Completion<void> = (outcome) =>
       outcome.ok && ends
         ? ends.add(guestName, epoch, 'stopped', () => done(outcome))
         : done(outcome);
-    if (!force && guest.powerOff) return context.effect(() => guest.powerOff?.(pressed));
+    if (!force && guest.powerOff)
+      return context.effect(() => guest.powerOff?.(onPowerButtonPressed));
     ends?.add(guestName, epoch, 'stopped');
     // `kill` does not call the exit listener, so send the `released` message, which removes the
     // VM's records.
     const killed = context.completion<void>((outcome) => {
-      if (isByHost && outcome.ok) return { type: 'guestExited', guest };
+      if (isHostShutdown && outcome.ok) return { type: 'guestExited', guest };
       return { type: 'released', guest, outcome, done };
     });
     context.effect(() => guest.kill(killed));
@@ -193,9 +195,9 @@ export class Operations {
     }
     const session = sessions.findByMigrationId(migrationId);
     if (session?.side !== 'source') {
-      const elsewhere =
+      const sourceHostHint =
         session === undefined ? '' : `; run the command on its source host, ${session.peer}`;
-      const what = `cannot set the bandwidth limit: this host is not sending a migration with the id ${migrationId}${elsewhere}`;
+      const what = `cannot set the bandwidth limit: this host is not sending a migration with the id ${migrationId}${sourceHostHint}`;
       const hint = 'See what runs with: dwcp migrations';
       const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, { hint });
       return context.effect(() => done(failed(error)));
@@ -205,7 +207,7 @@ export class Operations {
   }
 }
 
-function describe(
+function requestGuestDescription(
   guest: Guest,
   command: MigrateCommand,
   host: NodeActorOptions,
@@ -213,11 +215,11 @@ function describe(
   mayUseDirectPath: () => boolean,
 ): void {
   const { migrationId } = command;
-  const answered = context.completion<GuestDescription>((described) => {
+  const onDescribed = context.completion<GuestDescription>((described) => {
     return { type: 'described', migrationId, described };
   });
   context.effect(() =>
-    describeForMigration(guest, command.options, host, answered, mayUseDirectPath),
+    describeForMigration(guest, command.options, host, onDescribed, mayUseDirectPath),
   );
 }
 

@@ -23,13 +23,13 @@ export interface NodeActorOptions extends MigrationHostSettings {
   /** Whether the VMs of `recovery` got their epochs in another cluster than this one. */
   readonly hasChangedCluster?: () => boolean;
   readonly offRecords: OffRecords;
-  readonly ends?: EndReports | null;
+  readonly endReports?: EndReports | null;
   readonly maxConcurrentMigrations: number;
   /** The default limits of a link and of a migration, in bytes per second. */
   readonly maxBandwidth?: number;
   readonly migrationBandwidth?: number;
   /** The CPU limit for sending; unlimited if absent. */
-  readonly cpu?: CpuBudget;
+  readonly cpuBudget?: CpuBudget;
   /**
    * Requests a link to `peer`, and returns true while it is being opened. Large clusters open links
    * on demand.

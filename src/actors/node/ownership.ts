@@ -13,7 +13,7 @@ import type {
   OwnershipCommand,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
-import { copyVerdict, foreignCopyVerdict } from '../../protocols/ownership/custody.ts';
+import { foreignProcessVerdict, localProcessVerdict } from '../../protocols/ownership/custody.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
 import type { GuestTable } from './guests.ts';
@@ -30,7 +30,7 @@ import { killUnresponsive } from './search.ts';
 import { unloggedKey } from './upgrade.ts';
 
 /** The delay before a command that the replicated log refused is proposed again. */
-const RETRY_INTERVAL_US = 1_000_000;
+const PROPOSAL_RETRY_DELAY_US = 1_000_000;
 /**
  * New migrations are refused once this many commands are waiting to be applied by the log. This
  * bounds the backlog, since each migration that fails without a quorum adds an abort command.
@@ -44,18 +44,18 @@ export class NodeOwnership {
   /** Commands that are retried until applied, keyed by type and by VM or migration. */
   readonly #pendingCommands = new Map<string, OwnershipCommand>();
   /** The keys of the retried commands (`#pendingCommands`) that currently await the log's answer. */
-  readonly #proposed = new Set<string>();
+  readonly #inflightCommandKeys = new Set<string>();
   /** VMs with an ownership query that the log has not answered yet. */
   readonly #queriedGuests = new Set<Guest>();
   /**
    * Migration requests, by VM name, that wait until the log has confirmed the VM's owner. The
    * confirmation resumes a paused VM, which would otherwise stay paused for the whole migration.
    */
-  readonly #waiting = new Map<string, MigrateCommand>();
+  readonly #postponedMigrations = new Map<string, MigrateCommand>();
   /** VMs that were started before dwcp had a replicated log, and are not registered in it yet. */
-  readonly #unlogged: Set<string>;
+  readonly #unloggedVmNames: Set<string>;
   /** VMs from before this agent started, until the log has confirmed them. */
-  readonly #inherited: Set<string>;
+  readonly #unconfirmedRecoveredVms: Set<string>;
 
   constructor(
     options: NodeActorOptions,
@@ -66,9 +66,9 @@ export class NodeOwnership {
     this.#options = options;
     this.#guests = guests;
     this.#sessions = sessions;
-    this.#unlogged = new Set(options.recovery.unlogged);
+    this.#unloggedVmNames = new Set(options.recovery.unlogged);
     const { guests: recoveredGuests, unresponsive } = options.recovery;
-    this.#inherited = new Set(
+    this.#unconfirmedRecoveredVms = new Set(
       [...recoveredGuests.map(({ guest }) => guest), ...unresponsive].map(
         ({ reference }) => reference.name,
       ),
@@ -114,11 +114,11 @@ export class NodeOwnership {
    */
   postpones(command: MigrateCommand): boolean {
     const { guestName } = command;
-    if (!this.#isQueryPending(guestName) || this.#waiting.has(guestName)) return false;
+    if (!this.#isQueryPending(guestName) || this.#postponedMigrations.has(guestName)) return false;
     // Without a leader the ownership query would never be answered. Do not postpone the migration
     // then, so that it fails at once with a "no quorum" error.
     if (this.#options.ownership.group().leader === null) return false;
-    this.#waiting.set(guestName, command);
+    this.#postponedMigrations.set(guestName, command);
     return true;
   }
 
@@ -126,8 +126,8 @@ export class NodeOwnership {
   takeWaitingMigration({ guest, outcome }: OwnershipConfirmation): MigrateCommand | null {
     if (!outcome.ok) return null;
     const { name } = guest.reference;
-    const command = this.#waiting.get(name) ?? null;
-    this.#waiting.delete(name);
+    const command = this.#postponedMigrations.get(name) ?? null;
+    this.#postponedMigrations.delete(name);
     return command;
   }
 
@@ -141,12 +141,13 @@ export class NodeOwnership {
   }
 
   onCommandAnswer({ key, outcome }: RetriedCommandAnswer, context: NodeContext): void {
-    this.#proposed.delete(key);
+    this.#inflightCommandKeys.delete(key);
     // The log refuses to unregister a VM that exited during a migration until that migration has
     // been aborted. Retry such a command later, like one that got no answer.
-    const isEarly = outcome.ok && !outcome.value.ok && outcome.value.code === 'migrationPrepared';
-    if (!outcome.ok || isEarly) {
-      return context.setTimer('insist', context.nowUs() + RETRY_INTERVAL_US, {
+    const awaitsMigrationAbort =
+      outcome.ok && !outcome.value.ok && outcome.value.code === 'migrationPrepared';
+    if (!outcome.ok || awaitsMigrationAbort) {
+      return context.setTimer('insist', context.nowUs() + PROPOSAL_RETRY_DELAY_US, {
         type: 'insistAgain',
       });
     }
@@ -159,7 +160,7 @@ export class NodeOwnership {
   /** Retries the pending commands. This is safe because they are idempotent. */
   retryPendingCommands(context: NodeContext): void {
     for (const [key, command] of this.#pendingCommands) {
-      if (!this.#proposed.has(key)) this.#propose(key, command, context);
+      if (!this.#inflightCommandKeys.has(key)) this.#propose(key, command, context);
     }
   }
 
@@ -205,17 +206,26 @@ export class NodeOwnership {
     if (managed?.guest !== guest) return;
     if (!outcome.ok) {
       const retryMessage = { type: 'confirmAgain', guest } as const;
-      return context.setTimer(`confirm ${name}`, context.nowUs() + RETRY_INTERVAL_US, retryMessage);
+      return context.setTimer(
+        `confirm ${name}`,
+        context.nowUs() + PROPOSAL_RETRY_DELAY_US,
+        retryMessage,
+      );
     }
     const { id: host, ownership } = this.#options;
     const { vm } = outcome.value;
     // The log is full, or refuses this host. That says nothing about the guest, which keeps running.
     if (vm === null && (isRegistration || !outcome.value.ok)) return;
-    const isForeign = this.#inherited.has(name) && this.#options.hasChangedCluster?.() === true;
-    const copy = { host, epoch: managed.epoch, isUnlogged: this.#unlogged.has(name) };
+    const isFromOtherCluster =
+      this.#unconfirmedRecoveredVms.has(name) && this.#options.hasChangedCluster?.() === true;
+    const copy = { host, epoch: managed.epoch, isUnlogged: this.#unloggedVmNames.has(name) };
     const history = ownership.history(name);
-    const lastEpoch = history?.lastEpoch ?? ownership.highestEpochGone();
-    switch (isForeign ? foreignCopyVerdict(host, vm, history) : copyVerdict(copy, vm, lastEpoch)) {
+    const lastEpoch = history?.lastEpoch ?? ownership.highestRetiredEpoch();
+    switch (
+      isFromOtherCluster
+        ? foreignProcessVerdict(host, vm, history)
+        : localProcessVerdict(copy, vm, lastEpoch)
+    ) {
       case 'keep':
         return vm === null ? undefined : this.#keepOwnership(vm, context);
       case 'register':
@@ -237,33 +247,33 @@ export class NodeOwnership {
    */
   removed(vmsToKeep: readonly string[], done: () => void, context: NodeContext): void {
     const { id, view, recovery, hypervisors } = this.#options;
-    const isDoomed = (name: string): boolean =>
-      !vmsToKeep.includes(name) && !this.#unlogged.has(name);
+    const mustKill = (name: string): boolean =>
+      !vmsToKeep.includes(name) && !this.#unloggedVmNames.has(name);
     const names = [...view.guests.values()]
       .filter(({ state }) => state !== 'fenced' && state !== 'outcomeUnknown')
       .map(({ name }) => name)
-      .filter((name) => isDoomed(name) && this.#guests.get(name) !== undefined);
+      .filter((name) => mustKill(name) && this.#guests.get(name) !== undefined);
     // These have not answered since the agent started, and it may exit before they do.
     const unresponsive = recovery.unresponsive
       .filter((guest) => guest.type === 'arrival' || guest.freezeRecord === null)
       .map(({ reference }) => reference)
-      .filter(({ name }) => isDoomed(name) && view.silent.has(name));
+      .filter(({ name }) => mustKill(name) && view.unresponsivePidByVm.has(name));
     let pendingCount = names.length + unresponsive.length;
     if (pendingCount === 0) return context.effect(done);
-    const ended = (): void => {
+    const onVmKilled = (): void => {
       pendingCount -= 1;
       if (pendingCount === 0) done();
     };
     for (const name of names) {
       reportFault(this.#options, killedByRemovalError(id, name));
-      this.#guests.disown(name, context, ended);
+      this.#guests.disown(name, context, onVmKilled);
     }
     for (const reference of unresponsive) {
       reportFault(this.#options, killedByRemovalError(id, reference.name));
       context.effect(() =>
         killUnresponsive(hypervisors, reference, (killed) => {
           if (!killed.ok) reportFault(this.#options, killed.error);
-          ended();
+          onVmKilled();
         }),
       );
     }
@@ -278,7 +288,7 @@ export class NodeOwnership {
   }
 
   #keepOwnership(vm: VmOwnership, context: NodeContext): void {
-    this.#inherited.delete(vm.vm);
+    this.#unconfirmedRecoveredVms.delete(vm.vm);
     this.#guests.onOwnerConfirmed(vm.vm, vm.epoch, context);
     this.#markRegistered(vm.vm, context);
     this.#abortOrphanedMigration(vm, context);
@@ -289,7 +299,7 @@ export class NodeOwnership {
   }
 
   #markRegistered(name: string, context: NodeContext): void {
-    if (!this.#unlogged.delete(name)) return;
+    if (!this.#unloggedVmNames.delete(name)) return;
     const { log, storage } = this.#options;
     log({ guest: name }, 'registered a VM from an earlier release in the replicated log');
     context.effect(() => storage.remove(unloggedKey(name), () => {}));
@@ -318,7 +328,7 @@ export class NodeOwnership {
   }
 
   #propose(key: string, command: OwnershipCommand, context: NodeContext): void {
-    this.#proposed.add(key);
+    this.#inflightCommandKeys.add(key);
     const done = context.completion<OwnershipAnswer>((outcome) => ({
       type: 'insisted',
       key,

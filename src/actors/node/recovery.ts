@@ -12,17 +12,17 @@ import type {
   IncomingRecord,
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
-import type { OffRecord } from '../../protocols/ownership/custody.ts';
+import type { VmOffRecord } from '../../protocols/ownership/custody.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { call, runPlainSteps, type Steps, tryCall } from '../../util/steps.ts';
 import {
   decodeArrival,
   decodeFreezeRecord,
-  decodeGuest,
+  decodeGuestRecord,
   decodeIncoming,
   decodeOutgoing,
-  decodeWaiting,
-  type WaitingRecord,
+  decodeQueuedMigration,
+  type QueuedMigrationRecord,
 } from '../migration/records.ts';
 import type { EndReports } from './custody/end-reports.ts';
 import { decodeOffRecords, storeOffRecord } from './custody/off-records.ts';
@@ -45,12 +45,12 @@ export interface Recovery {
   readonly incoming: readonly { readonly record: IncomingRecord; readonly guest: Guest }[];
   readonly outgoing: readonly { readonly record: OutgoingRecord; readonly guest: Guest }[];
   /** Queued migrations that had not begun. */
-  readonly waiting: readonly WaitingRecord[];
+  readonly waiting: readonly QueuedMigrationRecord[];
   /**
    * The VMs, by name, that certainly do not run here although the log may still name this host as
    * their owner.
    */
-  readonly off: ReadonlyMap<string, OffRecord>;
+  readonly off: ReadonlyMap<string, VmOffRecord>;
   /** VMs whose processes did not respond, and so may be running. */
   readonly unresponsive: readonly UnresponsiveGuest[];
   /**
@@ -80,28 +80,28 @@ export function recover(
   runPlainSteps(steps(), done);
 }
 
-interface Records {
+interface RecoveryRecords {
   readonly frozenMigrations: readonly FreezeRecord[];
   readonly arrivals: readonly ArrivalRecord[];
-  readonly guests: readonly ReturnType<typeof decodeGuest>[];
-  readonly unlogged: readonly ReturnType<typeof decodeGuest>[];
+  readonly guests: readonly ReturnType<typeof decodeGuestRecord>[];
+  readonly unlogged: readonly ReturnType<typeof decodeGuestRecord>[];
   readonly incoming: readonly IncomingRecord[];
   readonly outgoing: readonly OutgoingRecord[];
-  readonly waiting: readonly WaitingRecord[];
-  readonly off: ReadonlyMap<string, OffRecord>;
+  readonly waiting: readonly QueuedMigrationRecord[];
+  readonly off: ReadonlyMap<string, VmOffRecord>;
 }
 
-function* readRecords(storage: Storage): Steps<Records> {
+function* readRecords(storage: Storage): Steps<RecoveryRecords> {
   const list = (kind: string): Steps<readonly StoredRecord[]> =>
     call((done) => storage.list(`${kind}/`, done));
   return {
     frozenMigrations: (yield* list('fence')).map(decodeFreezeRecord),
     arrivals: (yield* list('arrival')).map(decodeArrival),
-    guests: (yield* list('guest')).map(decodeGuest),
-    unlogged: (yield* list('unlogged')).map(decodeGuest),
+    guests: (yield* list('guest')).map(decodeGuestRecord),
+    unlogged: (yield* list('unlogged')).map(decodeGuestRecord),
     incoming: (yield* list('incoming')).map(decodeIncoming),
     outgoing: (yield* list('outgoing')).map(decodeOutgoing),
-    waiting: (yield* list('waiting')).map(decodeWaiting),
+    waiting: (yield* list('waiting')).map(decodeQueuedMigration),
     off: decodeOffRecords(yield* list('off')),
   };
 }
@@ -109,24 +109,29 @@ function* readRecords(storage: Storage): Steps<Records> {
 class RecoveryRun {
   readonly #storage: Storage;
   readonly #hypervisors: Hypervisors;
-  readonly #records: Records;
+  readonly #records: RecoveryRecords;
   readonly #freezeRecords: readonly FreezeRecord[];
   readonly #frozenGuestNames: ReadonlySet<string>;
   readonly #guests = new Map<string, RecoveredGuest>();
   readonly #arrivals: Recovery['arrivals'][number][] = [];
   readonly #incoming: Recovery['incoming'][number][] = [];
   readonly #outgoing: Recovery['outgoing'][number][] = [];
-  readonly #off: Map<string, OffRecord>;
-  readonly #ends: EndReports | undefined;
+  readonly #offRecords: Map<string, VmOffRecord>;
+  readonly #endReports: EndReports | undefined;
   readonly #unresponsive: UnresponsiveGuest[] = [];
   readonly #faults: DwcpError[] = [];
 
-  constructor(storage: Storage, hypervisors: Hypervisors, records: Records, ends?: EndReports) {
-    this.#ends = ends;
+  constructor(
+    storage: Storage,
+    hypervisors: Hypervisors,
+    records: RecoveryRecords,
+    ends?: EndReports,
+  ) {
+    this.#endReports = ends;
     this.#storage = storage;
     this.#hypervisors = hypervisors;
     this.#records = records;
-    this.#off = new Map(records.off);
+    this.#offRecords = new Map(records.off);
     this.#freezeRecords = records.frozenMigrations.filter(
       (freezeRecord) => !this.#isStale(freezeRecord),
     );
@@ -147,7 +152,7 @@ class RecoveryRun {
     return this.#buildRecovery();
   }
 
-  *#adopt({ reference, epoch }: Records['guests'][number]): Steps<void> {
+  *#adopt({ reference, epoch }: RecoveryRecords['guests'][number]): Steps<void> {
     const { name } = reference;
     const found = yield* tryCall<FoundGuest>((done) =>
       findGuest(this.#hypervisors, reference, done),
@@ -158,11 +163,11 @@ class RecoveryRun {
     }
     if (found.value !== null) return void this.#guests.set(name, { guest: found.value, epoch });
     this.#faults.push(processGoneError(reference));
-    this.#ends?.add(name, epoch, 'hostDown');
+    this.#endReports?.add(name, epoch, 'hostDown');
     const offRecord = { epoch, isEnded: true };
-    if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, offRecord);
+    if (epoch >= (this.#offRecords.get(name)?.epoch ?? 0)) this.#offRecords.set(name, offRecord);
     yield* call((done) =>
-      storeOffRecord(this.#storage, name, this.#off.get(name) ?? offRecord, done),
+      storeOffRecord(this.#storage, name, this.#offRecords.get(name) ?? offRecord, done),
     );
     // The record of a VM that was frozen for switchover is removed by its recovered migration.
     if (!this.#frozenGuestNames.has(name)) yield* this.#forget(`guest/${name}`);
@@ -201,11 +206,11 @@ class RecoveryRun {
   *#findIncoming(record: IncomingRecord): Steps<void> {
     const { reference, terms: parameters } = record;
     const { guests, arrivals } = this.#records;
-    const isWhole = [...guests, ...arrivals].some((whole) => {
+    const hasFullyArrived = [...guests, ...arrivals].some((whole) => {
       return isSameProcess(whole.reference, reference);
     });
     const key = `incoming/${parameters.migrationId}`;
-    if (isWhole) return yield* this.#forget(key);
+    if (hasFullyArrived) return yield* this.#forget(key);
     const found = yield* tryCall<FoundGuest>((done) =>
       findGuest(this.#hypervisors, reference, done),
     );
@@ -224,22 +229,22 @@ class RecoveryRun {
     const { reference, terms: parameters } = record;
     const { guestName, migrationId } = parameters;
     const guest = this.#guests.get(guestName)?.guest ?? null;
-    const isHere = guest !== null && isSameProcess(guest.reference, reference);
-    if (!isHere || this.#frozenGuestNames.has(guestName)) {
+    const isSameVmRunning = guest !== null && isSameProcess(guest.reference, reference);
+    if (!isSameVmRunning || this.#frozenGuestNames.has(guestName)) {
       return yield* this.#forget(`outgoing/${migrationId}`);
     }
     this.#outgoing.push({ record, guest });
   }
 
   *#removeOrphans(): Steps<void> {
-    const keep = new Set(
+    const socketPathsToKeep = new Set(
       [
         ...[...this.#records.guests, ...this.#records.arrivals, ...this.#freezeRecords],
         ...this.#incoming.map(({ record }) => record),
       ].map(({ reference }) => reference.socketPath),
     );
     for (const hypervisor of this.#hypervisors.values())
-      yield* call((done) => hypervisor.removeOrphans(keep, done));
+      yield* call((done) => hypervisor.removeOrphans(socketPathsToKeep, done));
   }
 
   /**
@@ -269,8 +274,8 @@ class RecoveryRun {
   }
 
   #buildRecovery(): Recovery {
-    const waiting = new Set(this.#unresponsive.map(({ reference }) => reference.name));
-    const isSettled = ({ guestName }: FreezeRecord): boolean => !waiting.has(guestName);
+    const unresponsiveNames = new Set(this.#unresponsive.map(({ reference }) => reference.name));
+    const isSettled = ({ guestName }: FreezeRecord): boolean => !unresponsiveNames.has(guestName);
     return {
       guests: [...this.#guests.values()],
       frozenMigrations: this.#freezeRecords.filter(isSettled).map((record) => {
@@ -280,7 +285,7 @@ class RecoveryRun {
       incoming: this.#incoming,
       outgoing: this.#outgoing,
       waiting: this.#records.waiting,
-      off: this.#off,
+      off: this.#offRecords,
       unresponsive: this.#unresponsive,
       unlogged: new Set(this.#unlogged()),
       faults: this.#faults,

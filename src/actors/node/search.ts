@@ -31,21 +31,21 @@ export interface SearchResult {
   readonly outcome: Outcome<FoundGuest>;
 }
 
-const RETRY_INTERVAL_US = 5_000_000;
+const SEARCH_RETRY_INTERVAL_US = 5_000_000;
 
-export class NodeSearch {
+export class UnresponsiveVmSearch {
   readonly #hypervisors: Hypervisors;
   /** The pids of unresponsive VMs by name. No new VM may take these names. */
-  readonly #names: Map<string, number>;
+  readonly #unresponsivePidByName: Map<string, number>;
 
   constructor(
     hypervisors: Hypervisors,
-    names: Map<string, number>,
+    unresponsivePidByName: Map<string, number>,
     unresponsive: readonly UnresponsiveGuest[],
     context: NodeContext,
   ) {
     this.#hypervisors = hypervisors;
-    this.#names = names;
+    this.#unresponsivePidByName = unresponsivePidByName;
     for (const guest of unresponsive) this.#scheduleRetry(guest, context);
   }
 
@@ -70,14 +70,18 @@ export class NodeSearch {
       this.#scheduleRetry(unresponsive, context);
       return undefined;
     }
-    this.#names.delete(unresponsive.reference.name);
+    this.#unresponsivePidByName.delete(unresponsive.reference.name);
     return outcome.value;
   }
 
   #scheduleRetry(unresponsive: UnresponsiveGuest, context: NodeContext): void {
     const { name, pid } = unresponsive.reference;
     const retryMessage = { type: 'searchAgain', unresponsive } as const;
-    context.setTimer(`search ${name} ${pid}`, context.nowUs() + RETRY_INTERVAL_US, retryMessage);
+    context.setTimer(
+      `search ${name} ${pid}`,
+      context.nowUs() + SEARCH_RETRY_INTERVAL_US,
+      retryMessage,
+    );
   }
 }
 

@@ -13,7 +13,7 @@ import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
  * migrations.
  */
 const UNFINISHED_MIGRATION_PREFIXES = ['fence', 'arrival', 'decision', 'claim'];
-const LISTED_KEYS_MAX = 4;
+const KEYS_IN_ERROR_MAX = 4;
 
 /** The key of the record that marks a VM as predating the replicated log. */
 export function unloggedKey(guestName: string): string {
@@ -24,7 +24,11 @@ export function unloggedKey(guestName: string): string {
  * Upgrades a data directory that predates the replicated log. This must run before any other read
  * of the directory. If it refuses (`ERR_DWCP_STORAGE`), nothing was changed.
  */
-export function upgrade(storage: Storage, dataDir: string, done: Completion<void>): void {
+export function upgradeDataDirectory(
+  storage: Storage,
+  dataDir: string,
+  done: Completion<void>,
+): void {
   runPlainSteps(upgradeSteps(storage, dataDir), done);
 }
 
@@ -43,8 +47,9 @@ function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {
 }
 
 function unfinishedMigrationsError(dataDir: string, keys: readonly string[]): DwcpError {
-  const keyList = keys.slice(0, LISTED_KEYS_MAX).join(', ');
-  const more = keys.length > LISTED_KEYS_MAX ? ` and ${keys.length - LISTED_KEYS_MAX} more` : '';
+  const keyList = keys.slice(0, KEYS_IN_ERROR_MAX).join(', ');
+  const more =
+    keys.length > KEYS_IN_ERROR_MAX ? ` and ${keys.length - KEYS_IN_ERROR_MAX} more` : '';
   const what = `the data directory ${dataDir} has migrations that an earlier version of dwcp did not finish: ${keyList}${more}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: 'Nothing was changed. Run that version on all hosts until its migrations have ended, then start this one.',

@@ -12,7 +12,7 @@ import {
   type PeerAddress,
   type StartNodeOptions,
 } from '../../api.ts';
-import { NETWORK } from '../../hypervisors/qemu/network/settings-validators.ts';
+import { NETWORK_VALIDATORS } from '../../hypervisors/qemu/network/settings-validators.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
@@ -31,7 +31,7 @@ import {
   numberInRange,
 } from '../../util/input/number.ts';
 import { list, record, type Validator, validateInput } from '../../util/input/validator.ts';
-import { FENCING, SHUTDOWN } from './vm-settings.ts';
+import { FENCING_VALIDATORS, SHUTDOWN_VALIDATORS } from './vm-settings.ts';
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
@@ -43,18 +43,18 @@ const DATE_MS_MAX = 8.64e15;
 
 type Validators<T> = { readonly [K in keyof T]-?: Validator<NonNullable<T[K]>> };
 
-const auto = keyword(['auto']);
-const rate = byteAmount('a number of 0 or more, or a rate such as 100MiB/s', {
+const autoKeyword = keyword(['auto']);
+const bandwidthValidator = byteAmount('a number of 0 or more, or a rate such as 100MiB/s', {
   min: 0,
   max: Number.MAX_SAFE_INTEGER,
 });
 
 export const linkMode: Validator<LinkMode | 'auto'> = keyword(['auto', ...LINK_MODES]);
 
-export const MODE_RULES: Validators<LinkModeRules> = {
+export const MODE_RULE_VALIDATORS: Validators<LinkModeRules> = {
   nearMs: numberInRange({ min: 0, max: 60_000 }),
   farMs: numberInRange({ min: 0, max: 60_000 }),
-  wideBytesPerSec: rate,
+  wideBytesPerSec: bandwidthValidator,
   hysteresis: numberInRange({ min: 0, max: 0.9 }),
   confidence: numberInRange({ min: 0.5, max: 1 }),
   samples: integerInRange({ min: 3, max: 100 }),
@@ -63,7 +63,7 @@ export const MODE_RULES: Validators<LinkModeRules> = {
   maxPerMinute: integerInRange({ min: 1, max: 60 }),
 };
 
-const IDENTITY: Validators<IdentityFiles> = {
+const IDENTITY_VALIDATORS: Validators<IdentityFiles> = {
   certFile: path,
   keyFile: path,
   caFile: path,
@@ -72,7 +72,7 @@ const IDENTITY: Validators<IdentityFiles> = {
   renew: flag,
 };
 
-export const GROUP: Validators<{
+export const GROUP_VALIDATORS: Validators<{
   electionMs: number;
   consensus: 'raft' | 'pbft';
   trust: 'all' | 'none';
@@ -84,20 +84,20 @@ export const GROUP: Validators<{
   quarantineAt: integerInRange({ min: 0, max: 1000 }),
 };
 
-export const HOST_LIMITS: Validators<HostLimits> = {
+export const HOST_LIMIT_VALIDATORS: Validators<HostLimits> = {
   memoryBytes: byteAmount('0, or a size such as 240GiB', { min: 0, max: Number.MAX_SAFE_INTEGER }),
   cpus: integerInRange({ min: 0, max: 1_000_000 }),
-  uplinkBytesPerSec: rate,
+  uplinkBytesPerSec: bandwidthValidator,
   reserve: flag,
 };
 
-const MIGRATION: Validators<MigrateOptions> = {
+const MIGRATE_VALIDATORS: Validators<MigrateOptions> = {
   to: nodeId,
   maxDowntimeMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
   maxDowntimeCeilingMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
   throttlePercentMax: integerInRange({ min: 0, max: 99 }),
   allowPostcopy: flag,
-  maxBandwidth: rate,
+  maxBandwidth: bandwidthValidator,
   verify: keyword(['after', 'strict', 'off']),
   profile: keyword(TRANSFER_PROFILES),
   disks: keyword(DISK_POLICIES),
@@ -109,9 +109,9 @@ const MIGRATION: Validators<MigrateOptions> = {
   sharedRam: flag,
 };
 
-const LISTEN: Validators<Address> = { host, port };
+const LISTEN_VALIDATORS: Validators<Address> = { host, port };
 
-const PEER: Validators<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
+const PEER_VALIDATORS: Validators<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
 
 /** The options that hold a single value. */
 type ScalarOptions = Omit<StartNodeOptions, (typeof COMPOUND_OPTIONS)[number]>;
@@ -121,8 +121,8 @@ export const NODE_VALIDATORS: Validators<ScalarOptions> = {
   bulkPort: port,
   dataDir: path,
   linkMode,
-  streams: either(integerInRange({ min: 1, max: 512 }), auto),
-  threads: either(integerInRange({ min: 1, max: 64 }), auto),
+  streams: either(integerInRange({ min: 1, max: 512 }), autoKeyword),
+  threads: either(integerInRange({ min: 1, max: 64 }), autoKeyword),
   congestionControl: keyword(['auto', 'cubic', 'reno', 'bbr']),
   chunkBytes: either(
     byteAmount('whole pages of 4KiB from 16KiB to 16MiB, such as 1MiB', {
@@ -130,7 +130,7 @@ export const NODE_VALIDATORS: Validators<ScalarOptions> = {
       max: 16 * MIB,
       multipleOf: PAGE_BYTES,
     }),
-    auto,
+    autoKeyword,
   ),
   transport: keyword(['auto', 'tcp', 'rdma']),
   requireTransport: flag,
@@ -139,9 +139,9 @@ export const NODE_VALIDATORS: Validators<ScalarOptions> = {
   resumeGraceMs: integerInRange({ min: 0, max: RESUME_GRACE_MS_MAX }),
   encryption: keyword(['on', 'off']),
   cipher: keyword(CIPHERS),
-  maxBandwidth: rate,
+  maxBandwidth: bandwidthValidator,
   allowPostcopy: flag,
-  migrationBandwidth: rate,
+  migrationBandwidth: bandwidthValidator,
   directUnderKvm: flag,
   memoryOvercommit: numberInRange({ min: 1, max: 100 }),
   diskReferences: flag,
@@ -171,28 +171,37 @@ const COMPOUND_OPTIONS = [
 /** Throws `ERR_DWCP_USAGE`, naming the option and its allowed values. */
 export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
   refuseMisspelt(options, COMPOUND_OPTIONS);
-  const scalarOptions = acceptAll<ScalarOptions>('', options, NODE_VALIDATORS, ['id', 'dataDir']);
+  const scalarOptions = validateFields<ScalarOptions>('', options, NODE_VALIDATORS, [
+    'id',
+    'dataDir',
+  ]);
   const { listen, identity, peers, group, linkModeRules, placement, fencing } = options;
-  const files = ['certFile', 'keyFile', 'caFile'] as const;
+  const requiredFileKeys = ['certFile', 'keyFile', 'caFile'] as const;
   return {
     ...options,
     ...scalarOptions,
-    listen: acceptAll('listen', listen, LISTEN, ['host', 'port']),
-    identity: acceptAll('identity', identity, IDENTITY, files),
+    listen: validateFields('listen', listen, LISTEN_VALIDATORS, ['host', 'port']),
+    identity: validateFields('identity', identity, IDENTITY_VALIDATORS, requiredFileKeys),
     peers: acceptPeers(peers, scalarOptions.id),
-    ...(group && { group: { ...group, ...acceptAll('group', group, GROUP) } }),
-    ...(placement && { placement: acceptAll('placement', placement, HOST_LIMITS) }),
-    ...(options.network && { network: acceptAll('network', options.network, NETWORK) }),
-    ...(fencing && { fencing: acceptAll('fencing', fencing, FENCING) }),
-    ...(options.shutdown && { shutdown: acceptAll('shutdown', options.shutdown, SHUTDOWN) }),
-    ...(linkModeRules && { linkModeRules: acceptAll('linkModeRules', linkModeRules, MODE_RULES) }),
+    ...(group && { group: { ...group, ...validateFields('group', group, GROUP_VALIDATORS) } }),
+    ...(placement && { placement: validateFields('placement', placement, HOST_LIMIT_VALIDATORS) }),
+    ...(options.network && {
+      network: validateFields('network', options.network, NETWORK_VALIDATORS),
+    }),
+    ...(fencing && { fencing: validateFields('fencing', fencing, FENCING_VALIDATORS) }),
+    ...(options.shutdown && {
+      shutdown: validateFields('shutdown', options.shutdown, SHUTDOWN_VALIDATORS),
+    }),
+    ...(linkModeRules && {
+      linkModeRules: validateFields('linkModeRules', linkModeRules, MODE_RULE_VALIDATORS),
+    }),
   };
 }
 
 function acceptPeers(peers: unknown, id: string): readonly PeerAddress[] {
   const seenIds = new Set([id]);
   return validateInput(list, 'peers', peers).map((input, index) => {
-    const peer = acceptAll(`peers.${index}`, input, PEER, ['id', 'host', 'port']);
+    const peer = validateFields(`peers.${index}`, input, PEER_VALIDATORS, ['id', 'host', 'port']);
     if (seenIds.has(peer.id)) throw duplicateIdError(`peers.${index}`, peer.id);
     seenIds.add(peer.id);
     return peer;
@@ -205,12 +214,12 @@ export function acceptGuestName(name: string): string {
 
 /** Bytes per second; 0 is unlimited. */
 export function acceptBandwidth(bytesPerSec: number): number {
-  return validateInput(rate, 'maxBandwidth', bytesPerSec);
+  return validateInput(bandwidthValidator, 'maxBandwidth', bytesPerSec);
 }
 
 /** Returns the normalised options of a migration. Throws `ERR_DWCP_USAGE` for an invalid option. */
 export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
-  const accepted = acceptAll('', options, MIGRATION, ['to']);
+  const accepted = validateFields('', options, MIGRATE_VALIDATORS, ['to']);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
   validateInput(integerInRange({ min, max: DOWNTIME_MS_MAX }), 'maxDowntimeCeilingMs', ceiling);
   if (accepted.hold !== true && accepted.cutoverAt === undefined) return accepted;
@@ -225,20 +234,24 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
  * Validates each option that has an entry in `validators`, and passes the others through. An undefined
  * option counts as absent.
  */
-function acceptAll<T extends object>(
-  at: string,
+function validateFields<T extends object>(
+  optionPath: string,
   input: unknown,
   validators: Validators<T>,
-  needed: readonly (keyof T)[] = [],
+  requiredKeys: readonly (keyof T)[] = [],
 ): T {
   const accepted: Record<string, unknown> = {
-    ...validateInput(record, at || 'the options', input),
+    ...validateInput(record, optionPath || 'the options', input),
   };
   refuseMisspelt(accepted, Object.keys(validators));
   for (const [name, validator] of Object.entries<Validator<unknown>>(validators)) {
     const value = accepted[name];
-    if (value === undefined && !needed.includes(name as keyof T)) continue;
-    accepted[name] = validateInput(validator, at === '' ? name : `${at}.${name}`, value);
+    if (value === undefined && !requiredKeys.includes(name as keyof T)) continue;
+    accepted[name] = validateInput(
+      validator,
+      optionPath === '' ? name : `${optionPath}.${name}`,
+      value,
+    );
   }
   return accepted as T;
 }
@@ -255,8 +268,8 @@ function refuseMisspelt(input: object, knownKeys: readonly string[]): void {
   }
 }
 
-function duplicateIdError(at: string, id: string): DwcpError {
-  return new DwcpError('ERR_DWCP_USAGE', `${at}.id: "${id}" is named twice`, {
+function duplicateIdError(optionPath: string, id: string): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', `${optionPath}.id: "${id}" is named twice`, {
     hint: 'Give every node its own id, and do not list this node among its peers.',
   });
 }

@@ -11,7 +11,7 @@ import { record } from '../../util/input/validator.ts';
  * The fencing command must contain `@HOST@`. A command that does not name the dead host could
  * succeed without powering that host off.
  */
-const command: Validator<readonly string[]> = {
+const fenceCommandValidator: Validator<readonly string[]> = {
   allowed:
     'a list of a program and its arguments that has @HOST@ in it, such as [/etc/dwcp/power-off, "@HOST@"]',
   read: (value) => {
@@ -22,21 +22,21 @@ const command: Validator<readonly string[]> = {
   },
 };
 
-const hosts: Validator<Readonly<Record<string, FenceDevice>>> = {
+const fenceDevicesValidator: Validator<Readonly<Record<string, FenceDevice>>> = {
   allowed:
     'a map from host names to a fence agent and its one-line options other than action, such as { host-a: { agent: fence_ipmilan, ip: 192.0.2.1 } }, with quotes around a value such as "1.10"',
   isSecret: true,
   read: (value) => {
     const byHost = record.read(value);
     const isValid = Object.entries(byHost ?? {}).every(
-      ([host, device]) => nodeId.read(host) === host && isDevice(device),
+      ([host, device]) => nodeId.read(host) === host && isFenceDevice(device),
     );
     return isValid ? (byHost as Readonly<Record<string, FenceDevice>> | null) : null;
   },
 };
 
 /** An option that named an action, or held a second line, could make a test power the host off. */
-function isDevice(value: unknown): boolean {
+function isFenceDevice(value: unknown): boolean {
   const device = record.read(value) ?? {};
   const isOption = ([name, setting]: readonly [string, unknown]): boolean =>
     /^(?!action$|option$)\w[\w-]*$/i.test(name) &&
@@ -47,17 +47,20 @@ function isDevice(value: unknown): boolean {
   return typeof agent === 'string' && agent !== '' && Object.entries(device).every(isOption);
 }
 
-export const FENCING: { readonly [K in keyof Fencing]-?: Validator<Required<Fencing>[K]> } = {
-  command,
-  hosts,
+export const FENCING_VALIDATORS: {
+  readonly [K in keyof Fencing]-?: Validator<Required<Fencing>[K]>;
+} = {
+  command: fenceCommandValidator,
+  hosts: fenceDevicesValidator,
   monitorMs: integerInRange({ min: 0, max: 86_400_000 }),
   afterMs: integerInRange({ min: 0, max: 86_400_000 }),
   timeoutMs: integerInRange({ min: 1, max: 3_600_000 }),
   shutdownMs: integerInRange({ min: 0, max: 86_400_000 }),
 };
 
-export const SHUTDOWN: { readonly [K in keyof ShutdownSettings]: Validator<ShutdownSettings[K]> } =
-  {
-    vms: keyword(['stop', 'migrate']),
-    timeoutMs: integerInRange({ min: 1_000, max: 3_600_000 }),
-  };
+export const SHUTDOWN_VALIDATORS: {
+  readonly [K in keyof ShutdownSettings]: Validator<ShutdownSettings[K]>;
+} = {
+  vms: keyword(['stop', 'migrate']),
+  timeoutMs: integerInRange({ min: 1_000, max: 3_600_000 }),
+};

@@ -15,7 +15,7 @@ export interface BootstrapOptions {
   readonly problemOf: (voterKey: VoterKey) => string | null;
 }
 
-export class Bootstrap {
+export class BootstrapKeyExchange {
   readonly #options: BootstrapOptions;
   readonly #voterKeys = new Map<string, VoterKey>();
   readonly #self: string;

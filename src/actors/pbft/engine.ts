@@ -3,14 +3,14 @@
  * but among hosts that do not trust each other.
  */
 
-import { AuthorCheck } from '../../protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../protocols/consensus/author-check.ts';
 import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import { succeeded } from '../../util/errors.ts';
 import {
+  consensusGroupNameOf,
   type Engine,
   type EngineDependencies,
   type EraMembership,
-  groupOf,
   type OpenedEngine,
 } from '../consensus/engine.ts';
 import { storeEvidence } from './evidence.ts';
@@ -23,41 +23,43 @@ import { pbftStatus } from './status.ts';
  * must cover ordering and executing a request, not just a heartbeat.
  */
 const REQUEST_TIMEOUT_FACTOR = 8;
-const PATH = 'replica/pbft';
+const PBFT_ACTOR_PATH = 'replica/pbft';
 
 export const pbftEngine: Engine<{ readonly pbft: PbftDependencies }> = (
   dependencies,
-  place,
+  eraMembership,
   done,
 ) => {
   const { host, pbft, digest } = dependencies;
-  const { era } = place.first.eraVoting;
-  pbft.openKeys(groupOf(place.initialVoters, digest), (keys) => {
+  const { era } = eraMembership.initialState.eraVoting;
+  pbft.openKeys(consensusGroupNameOf(eraMembership.initialVoters, digest), (keys) => {
     if (!keys.ok) return done(keys);
-    const { publicKey } = keys.value.keyring.own;
+    const { publicKey } = keys.value.keyring.ownVoterKey;
     const isMember =
       era.number === 1
-        ? place.initialVoters.includes(host)
+        ? eraMembership.initialVoters.includes(host)
         : era.voterKeys.some(
             (voterKey) => voterKey.nodeId === host && voterKey.publicKey === publicKey,
           );
-    if (!isMember) return done(succeeded(statusOnlyEngine(dependencies, place)));
+    if (!isMember) return done(succeeded(statusOnlyEngine(dependencies, eraMembership)));
     pbft.openLog(era.number, (log) => {
-      done(log.ok ? succeeded(memberEngine(dependencies, place, keys.value, log.value)) : log);
+      done(
+        log.ok ? succeeded(memberEngine(dependencies, eraMembership, keys.value, log.value)) : log,
+      );
     });
   });
 };
 
 function memberEngine(
   { host, digest, storage }: EngineDependencies,
-  { initialVoters, first }: EraMembership,
-  { tampered, ...keys }: OpenedKeys,
+  { initialVoters, initialState }: EraMembership,
+  { tamperMessage, ...keys }: OpenedKeys,
   log: OpenedPbftLog,
 ): OpenedEngine {
-  const { era } = first.eraVoting;
+  const { era } = initialState.eraVoting;
   return {
-    number: first.hosts.numberOf(host),
-    isOfNamesake: () => false,
+    replicaNumber: initialState.hosts.numberOf(host),
+    listsNamesakeHost: () => false,
     spawn: ({
       actors,
       log: applied,
@@ -72,11 +74,11 @@ function memberEngine(
         ...applied.hooks(),
         ...keys,
         ...(era.number === 1 ? {} : { era }),
-        group: groupOf(initialVoters, digest),
+        group: consensusGroupNameOf(initialVoters, digest),
         self: host,
-        members: first.hosts.voters(),
-        application: new AuthorCheck(applied.machine),
-        timing: { requestUs: electionMs * 1000 * REQUEST_TIMEOUT_FACTOR },
+        members: initialState.hosts.voters(),
+        application: new AuthorCheckingApplication(applied.machine),
+        timing: { requestTimeoutUs: electionMs * 1000 * REQUEST_TIMEOUT_FACTOR },
         log,
         digest,
         report,
@@ -84,7 +86,8 @@ function memberEngine(
         onSuspicion,
         onHalt,
         send: (peer, message) => {
-          for (const body of tampered(peer, message)) send(peer, { from: PATH, to: PATH, body });
+          for (const body of tamperMessage(peer, message))
+            send(peer, { from: PBFT_ACTOR_PATH, to: PBFT_ACTOR_PATH, body });
         },
       }),
   };
@@ -96,21 +99,21 @@ function memberEngine(
  */
 function statusOnlyEngine(
   { host, digest }: EngineDependencies,
-  { initialVoters, first, namesake }: EraMembership,
+  { initialVoters, initialState, namesakeReplicaNumber }: EraMembership,
 ): OpenedEngine {
   const status = pbftStatus({
-    group: groupOf(initialVoters, digest),
+    group: consensusGroupNameOf(initialVoters, digest),
     self: host,
-    voters: first.hosts.voters(),
+    voters: initialState.hosts.voters(),
     status: null,
-    missing: [],
+    missingVoters: [],
     waiting: { count: 0, bytes: 0 },
-    isOutside: true,
+    isOwnKeyUnknown: true,
     haltReason: null,
   });
   return {
-    number: null,
-    isOfNamesake: ({ hosts }) => namesake !== null || !hosts.wasDismissed(host),
+    replicaNumber: null,
+    listsNamesakeHost: ({ hosts }) => namesakeReplicaNumber !== null || !hosts.wasDismissed(host),
     spawn: ({ log }) => {
       log.hooks().onStatus(status);
       return null;

@@ -8,7 +8,7 @@ import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
 import { evaluateProof } from '../../protocols/pbft/evidence/evidence.ts';
 import { decodeStatement } from '../../protocols/pbft/statement.ts';
-import type { Body, Domain, Signed } from '../../protocols/pbft/types.ts';
+import type { SignedStatement, SigningDomain, StatementBody } from '../../protocols/pbft/types.ts';
 import { isSignedBy } from '../../system/ed25519.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
@@ -16,11 +16,11 @@ import { genesisDigest } from './bootstrap.ts';
 import { publicKeysOf } from './keyring.ts';
 import type { Evidence, Genesis } from './options.ts';
 
-const FORMAT = 'dwcp-evidence-1';
+const EVIDENCE_FORMAT = 'dwcp-evidence-1';
 export const EVIDENCE_DIRECTORY = 'evidence/';
 
 export interface EvidenceDocument {
-  readonly format: typeof FORMAT;
+  readonly format: typeof EVIDENCE_FORMAT;
   readonly accused: string;
   readonly offence: string;
   readonly genesis: Genesis;
@@ -41,7 +41,7 @@ const voterKeySchema: z.ZodType<VoterKey> = z.strictObject({
 });
 
 const evidenceSchema: z.ZodType<EvidenceDocument> = z.strictObject({
-  format: z.literal(FORMAT),
+  format: z.literal(EVIDENCE_FORMAT),
   accused: z.string(),
   offence: z.string(),
   genesis: z.strictObject({
@@ -58,14 +58,14 @@ const evidenceSchema: z.ZodType<EvidenceDocument> = z.strictObject({
 });
 
 export function evidenceDocument({ genesis, accused, offence, proof }: Evidence): EvidenceDocument {
-  const domain = domainOf(genesis);
+  const domain = signingDomainOf(genesis);
   return {
-    format: FORMAT,
+    format: EVIDENCE_FORMAT,
     accused,
     offence,
     genesis,
     proof: proof.map(({ statement, signature }) => ({
-      says: describe(decodeStatement(domain, statement)?.body ?? null),
+      says: summarizeStatement(decodeStatement(domain, statement)?.body ?? null),
       statement: Buffer.from(statement).toString('base64'),
       signature: Buffer.from(signature).toString('base64'),
     })),
@@ -98,7 +98,7 @@ export function readConvictions(
   });
 }
 
-export interface Verdict {
+export interface EvidenceVerdict {
   readonly verified: true;
   readonly group: string;
   readonly accused: string;
@@ -108,7 +108,7 @@ export interface Verdict {
 /**
  * Verifies evidence, trusting only the CA. Throws `ERR_DWCP_CORRUPT`, with the reason, if invalid.
  */
-export function checkEvidence(text: string, authorityPem: string): Verdict {
+export function checkEvidence(text: string, authorityPem: string): EvidenceVerdict {
   const { genesis, accused, offence, proof } = parseEvidence(text);
   const { group, founders: initialVoters } = genesis;
   for (const voterKey of initialVoters) checkVoterKey(voterKey, authorityPem);
@@ -119,12 +119,12 @@ export function checkEvidence(text: string, authorityPem: string): Verdict {
   const publicKeys = publicKeysOf(initialVoters);
   const conviction = evaluateProof(
     {
-      domain: domainOf(genesis),
+      domain: signingDomainOf(genesis),
       members: initialVoters.length,
-      checkpointEvery: genesis.checkpointEvery,
+      batchesPerCheckpoint: genesis.checkpointEvery,
       window: genesis.window,
       nullDigest: sha256Hex(NULL_BATCH),
-      isSigned: (check) => isSignedBy(publicKeys, check),
+      isSignatureValid: (check) => isSignedBy(publicKeys, check),
     },
     proof.map(decodeSigned),
   );
@@ -146,18 +146,21 @@ export function parseEvidence(text: string): EvidenceDocument {
   }
 }
 
-function domainOf(genesis: Genesis): Domain {
+function signingDomainOf(genesis: Genesis): SigningDomain {
   return { group: genesisDigest(sha256Hex, genesis), epoch: genesis.era };
 }
 
-function decodeSigned({ statement, signature }: EvidenceDocument['proof'][number]): Signed {
+function decodeSigned({
+  statement,
+  signature,
+}: EvidenceDocument['proof'][number]): SignedStatement {
   return {
     statement: new Uint8Array(Buffer.from(statement, 'base64')),
     signature: new Uint8Array(Buffer.from(signature, 'base64')),
   };
 }
 
-function describe(body: Body | null): string {
+function summarizeStatement(body: StatementBody | null): string {
   if (body === null) return 'unreadable';
   if (!('vote' in body)) return `${body.type} ${'view' in body ? body.view : body.number}`;
   const { view, sequence, digest } = body.vote;

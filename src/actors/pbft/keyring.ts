@@ -8,16 +8,16 @@ import type { NodeIdentity } from '../../identity/authority.ts';
 import { checkVoterKey, issueVoterKey } from '../../identity/voter-key.ts';
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { ed25519, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
+import { createEd25519Signatures, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
 import { toPromise } from '../../util/promised.ts';
 import type { Keyring } from './options.ts';
 
-const KEY = 'voter/key';
-const OWN_KEY = 'voter/card';
-const INITIAL_VOTERS = 'voter/founders';
-const BOOT_COUNT_KEY = 'voter/life';
+const PRIVATE_KEY_RECORD = 'voter/key';
+const OWN_VOTER_KEY_RECORD = 'voter/card';
+const INITIAL_VOTERS_RECORD = 'voter/founders';
+const BOOT_COUNT_RECORD = 'voter/life';
 /** The size limit of one certified key. Correct hosts must be able to forward many in one frame. */
 const VOTER_KEY_BYTES_MAX = 4096;
 
@@ -36,30 +36,36 @@ export async function openKeyring(
   const records = await toPromise<readonly { key: string; value: Uint8Array }[]>((done) =>
     storage.list('voter/', done),
   );
-  const texts = new Map(records.map(({ key, value }) => [key, new TextDecoder().decode(value)]));
+  const textByKey = new Map(
+    records.map(({ key, value }) => [key, new TextDecoder().decode(value)]),
+  );
   const put = (key: string, text: string): Promise<void> =>
     toPromise<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
-  const bootCount = Number(texts.get(BOOT_COUNT_KEY) ?? 0) + 1;
-  const initialVoters = JSON.parse(texts.get(INITIAL_VOTERS) ?? 'null') as
+  const bootCount = Number(textByKey.get(BOOT_COUNT_RECORD) ?? 0) + 1;
+  const initialVoters = JSON.parse(textByKey.get(INITIAL_VOTERS_RECORD) ?? 'null') as
     | readonly VoterKey[]
     | null;
-  const stored = texts.get(KEY);
+  const privateKeyPem = textByKey.get(PRIVATE_KEY_RECORD);
   const privateKey =
-    stored === undefined ? generateKeyPairSync('ed25519').privateKey : createPrivateKey(stored);
-  if (stored === undefined) {
-    await put(KEY, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
+    privateKeyPem === undefined
+      ? generateKeyPairSync('ed25519').privateKey
+      : createPrivateKey(privateKeyPem);
+  if (privateKeyPem === undefined) {
+    await put(PRIVATE_KEY_RECORD, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
   }
-  await put(BOOT_COUNT_KEY, `${bootCount}`);
+  await put(BOOT_COUNT_RECORD, `${bootCount}`);
   // Reuse the stored signature on this host's voting key. Signing the key again would give
   // different bytes, and hosts' proposals for a cluster change match only if their signed keys are
   // identical.
-  const storedVoterKey = JSON.parse(texts.get(OWN_KEY) ?? 'null') as VoterKey | null;
+  const storedVoterKey = JSON.parse(
+    textByKey.get(OWN_VOTER_KEY_RECORD) ?? 'null',
+  ) as VoterKey | null;
   const publicKey = Buffer.from(rawPublicKey(privateKey)).toString('hex');
   const isCurrent =
     storedVoterKey?.certificatePem === identity.certificatePem &&
     storedVoterKey.publicKey === publicKey;
   const ownVoterKey = isCurrent ? storedVoterKey : issueVoterKey(identity, group, publicKey);
-  if (!isCurrent) await put(OWN_KEY, JSON.stringify(ownVoterKey));
+  if (!isCurrent) await put(OWN_VOTER_KEY_RECORD, JSON.stringify(ownVoterKey));
   const keyring = keyringOf({ storage, identity, own: ownVoterKey, initialVoters, privateKey });
   return { keyring, privateKey, bootCount };
 }
@@ -92,20 +98,21 @@ function keyringOf({
   };
   let knownVoters = initialVoters;
   return {
-    own: ownVoterKey,
+    ownVoterKey: ownVoterKey,
     get initialVoters() {
       return knownVoters;
     },
     problemOf,
     sign: (statement) => ({ voterKey: ownVoterKey, signature: sign(null, statement, privateKey) }),
-    isSigned: (statement, { voterKey, signature }) =>
+    isValidSignature: (statement, { voterKey, signature }) =>
       problemOf(voterKey) === null &&
       isSignedBy(publicKeysOf([voterKey]), { member: 1, statement, signature }),
-    bootstrap: (voterKeys, done) => {
+    storeInitialVoters: (voterKeys, done) => {
       knownVoters = voterKeys;
-      storage.put(INITIAL_VOTERS, new TextEncoder().encode(JSON.stringify(voterKeys)), done);
+      storage.put(INITIAL_VOTERS_RECORD, new TextEncoder().encode(JSON.stringify(voterKeys)), done);
     },
-    signatures: (voterKeys) => ed25519({ privateKey, publicKeys: publicKeysOf(voterKeys) }),
+    signatures: (voterKeys) =>
+      createEd25519Signatures({ privateKey, publicKeys: publicKeysOf(voterKeys) }),
   };
 }
 
@@ -130,7 +137,7 @@ export function refuseOtherGroup(
     'ERR_DWCP_CONFIG',
     `this data directory belongs to cluster "${voterKeys[0]?.group}" of ${names.join(', ')}, not to "${group}" of ${members.join(', ')}`,
     {
-      hint: `Configure the original name and members, or bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY}`,
+      hint: `Configure the original name and members, or bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY_HINT}`,
     },
   );
 }

@@ -4,7 +4,7 @@ import type { NodeIdentity } from '../../identity/authority.ts';
 import type { Disk } from '../../ports/disk.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { openPbftLogOfEra } from '../../storage/pbft-log/open.ts';
-import { complete } from '../../util/promised.ts';
+import { completeFromPromise } from '../../util/promised.ts';
 import { openKeyring } from './keyring.ts';
 import type { OpenedKeys, PbftDependencies } from './options.ts';
 
@@ -15,7 +15,7 @@ export interface PbftResources {
 }
 
 /** Makes a replica Byzantine for demonstrations. Like a real attacker, it has only its own key. */
-export type Tamper = (privateKey: KeyObject) => OpenedKeys['tampered'];
+export type Tamper = (privateKey: KeyObject) => OpenedKeys['tamperMessage'];
 
 /**
  * Returns the functions that open PBFT's keys and logs. Nothing is read or written until they are
@@ -28,13 +28,13 @@ export function createPbftDependencies(
   let keys: Promise<OpenedKeys> | null = null;
   const open = async (group: string): Promise<OpenedKeys> => {
     const { privateKey, ...opened } = await openKeyring(storage, identity, group);
-    return { ...opened, tampered: tamper?.(privateKey) ?? ((_, body) => [body]) };
+    return { ...opened, tamperMessage: tamper?.(privateKey) ?? ((_, body) => [body]) };
   };
   return {
     openKeys: (group, done) => {
       const opening = keys ?? open(group);
       keys = opening;
-      complete(() => opening, done);
+      completeFromPromise(() => opening, done);
     },
     openLog: (era, done) => openPbftLogOfEra(disk, era, done),
     dateMs: Date.now,

@@ -1,9 +1,9 @@
 import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';
 import type { Era } from '../../ports/ownership/types.ts';
-import type { AuthoredApplication } from '../../protocols/consensus/application.ts';
+import type { SignedCommandApplication } from '../../protocols/consensus/application.ts';
 import type { Signer } from '../../protocols/consensus/hand-over.ts';
 import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
-import type { PbftLimits, PbftTiming, Signed } from '../../protocols/pbft/types.ts';
+import type { PbftLimits, PbftTiming, SignedStatement } from '../../protocols/pbft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 
@@ -25,7 +25,7 @@ export interface PbftReplicaOptions {
   /** Lower-case hex of SHA-256. */
   readonly digest: (data: Uint8Array) => string;
   /** The state machine. It must be empty initially, and runs inside this actor. */
-  readonly application: AuthoredApplication;
+  readonly application: SignedCommandApplication;
   /** Sends to a peer. The message is dropped if the link is down. */
   readonly send: (peer: string, body: Uint8Array) => void;
   readonly timing?: Partial<PbftTiming>;
@@ -56,18 +56,18 @@ export interface PbftDependencies {
 
 export interface OpenedKeys extends Pick<PbftReplicaOptions, 'keyring' | 'bootCount'> {
   /** The messages to send to `peer`: just `body`, except when demonstrating a Byzantine host. */
-  readonly tampered: (peer: string, body: Uint8Array) => readonly Uint8Array[];
+  readonly tamperMessage: (peer: string, body: Uint8Array) => readonly Uint8Array[];
 }
 
 /** This host's voting key, and the other hosts' keys that it knows. */
 export interface Keyring extends Signer {
   /** This host's certified public key. */
-  readonly own: VoterKey;
+  readonly ownVoterKey: VoterKey;
   /** The initial voters' keys, sorted by name, or null until known. They never change. */
   readonly initialVoters: readonly VoterKey[] | null;
   /** Why the key is not validly certified for its host, or null if it is. */
   problemOf(voterKey: VoterKey): string | null;
-  bootstrap(voterKeys: readonly VoterKey[], done: Completion<void>): void;
+  storeInitialVoters(voterKeys: readonly VoterKey[], done: Completion<void>): void;
   signatures(voterKeys: readonly VoterKey[]): Signatures;
 }
 
@@ -89,5 +89,5 @@ export interface Evidence {
   readonly genesis: Genesis;
   readonly accused: string;
   readonly offence: string;
-  readonly proof: readonly Signed[];
+  readonly proof: readonly SignedStatement[];
 }

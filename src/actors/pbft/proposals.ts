@@ -9,19 +9,19 @@ interface Proposal {
   readonly done: Completion<Uint8Array>;
 }
 
-const WAITING_MAX = 4096;
+const WAITING_PROPOSALS_MAX = 4096;
 /** An upper bound on a signed request's size, excluding its commands. */
-const STATEMENT_BYTES = 256;
+const REQUEST_OVERHEAD_BYTES = 256;
 
 export class PbftProposals {
   readonly #proposals = new Map<number, Proposal>();
   readonly #commandBytesMax: number;
-  #id = 0;
-  #takenId = 0;
+  #lastRequestId = 0;
+  #lastTakenRequestId = 0;
   bytes = 0;
 
   constructor(batchBytes: number) {
-    this.#commandBytesMax = batchBytes - STATEMENT_BYTES;
+    this.#commandBytesMax = batchBytes - REQUEST_OVERHEAD_BYTES;
   }
 
   get count(): number {
@@ -42,8 +42,8 @@ export class PbftProposals {
       proposal.done(failed(error));
       return false;
     }
-    this.#id += 1;
-    this.#proposals.set(this.#id, proposal);
+    this.#lastRequestId += 1;
+    this.#proposals.set(this.#lastRequestId, proposal);
     this.bytes += proposal.command.length;
     return true;
   }
@@ -51,11 +51,15 @@ export class PbftProposals {
   /** The commands that were added since the last call and are still pending. */
   takeNew(): readonly Command[] {
     const commands: Command[] = [];
-    for (let requestId = this.#takenId + 1; requestId <= this.#id; requestId += 1) {
+    for (
+      let requestId = this.#lastTakenRequestId + 1;
+      requestId <= this.#lastRequestId;
+      requestId += 1
+    ) {
       const command = this.#proposals.get(requestId)?.command;
       if (command !== undefined) commands.push({ requestId, command });
     }
-    this.#takenId = this.#id;
+    this.#lastTakenRequestId = this.#lastRequestId;
     return commands;
   }
 
@@ -86,10 +90,10 @@ export class PbftProposals {
         },
       );
     }
-    if (waiting < WAITING_MAX) return null;
+    if (waiting < WAITING_PROPOSALS_MAX) return null;
     return new DwcpError(
       'ERR_DWCP_LIMIT',
-      `too many commands (${WAITING_MAX}) are waiting for the cluster`,
+      `too many commands (${WAITING_PROPOSALS_MAX}) are waiting for the cluster`,
       {
         hint: 'Try again when some of them have completed.',
       },

@@ -23,8 +23,13 @@ import {
   replicaStoppedError,
 } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
-import { refuseRequests } from '../host/unread.ts';
-import { Bootstrap, decodeVoterKeys, encodeVoterKeys, genesisDigest } from './bootstrap.ts';
+import { failUnreadRequests } from '../host/unread.ts';
+import {
+  BootstrapKeyExchange,
+  decodeVoterKeys,
+  encodeVoterKeys,
+  genesisDigest,
+} from './bootstrap.ts';
 import {
   clusterStuckError,
   directoryRolledBackError,
@@ -49,8 +54,8 @@ const MAILBOX_LIMIT = 16_384;
  * the maximum frame size, which would overflow the frame once this host wraps it for forwarding.
  */
 const BODY_BYTES_MAX = 2 ** 20 - 1024;
-const INTRODUCE_US = 500_000;
-const TIMEOUT_US = 50_000;
+const KEY_BROADCAST_INTERVAL_US = 500_000;
+const DEADLINE_POLL_INTERVAL_US = 50_000;
 
 export function spawnPbftReplica(
   spawner: Spawner,
@@ -71,7 +76,7 @@ export function pbftActor(
       return replica;
     },
     onStop: (replica) => replica.close(),
-    onUnread: refuseRequests(() => replicaStoppedError(options.group)),
+    onUnread: failUnreadRequests(() => replicaStoppedError(options.group)),
   };
 }
 
@@ -83,20 +88,20 @@ interface RunningPbft {
 
 class PbftReplica {
   readonly #options: PbftReplicaOptions;
-  readonly #ids: ReadonlyMap<string, number>;
+  readonly #memberIdByHost: ReadonlyMap<string, number>;
   readonly #voters: readonly string[];
   /** The voters, followed by the non-voters. */
   readonly #hosts: readonly string[];
-  readonly #linked = new Set<string>();
-  readonly #bootstrap: Bootstrap;
+  readonly #linkedPeers = new Set<string>();
+  readonly #bootstrap: BootstrapKeyExchange;
   readonly #proposals: PbftProposals;
-  readonly #refused = new Set<string>();
+  readonly #peersWithLoggedRefusal = new Set<string>();
   #running: RunningPbft | null = null;
   #isBootstrapped = false;
-  #isWatching = false;
-  #isFlushing = false;
+  #isDeadlineTimerSet = false;
+  #isFlushQueued = false;
   /** Caches the last encoding, so that a broadcast is encoded only once. */
-  #sent: { readonly message: Message; readonly body: Uint8Array } | null = null;
+  #lastEncoded: { readonly message: Message; readonly body: Uint8Array } | null = null;
   #haltError: DwcpError | null = null;
 
   constructor(options: PbftReplicaOptions, context: Context) {
@@ -105,14 +110,17 @@ class PbftReplica {
     this.#options = options;
     this.#proposals = new PbftProposals(checkedLimits(options.limits).batchBytes);
     this.#voters = [...members].sort();
-    const votes = ({ nodeId }: VoterKey): boolean => members.includes(nodeId);
-    const listeners = era?.voterKeys.filter((voterKey) => !votes(voterKey)) ?? [];
-    this.#hosts = [...this.#voters, ...listeners.map(({ nodeId }) => nodeId)];
-    this.#ids = new Map(this.#hosts.map((host, at) => [host, at + 1]));
+    const isVoter = ({ nodeId }: VoterKey): boolean => members.includes(nodeId);
+    const nonVoterKeys = era?.voterKeys.filter((voterKey) => !isVoter(voterKey)) ?? [];
+    this.#hosts = [...this.#voters, ...nonVoterKeys.map(({ nodeId }) => nodeId)];
+    this.#memberIdByHost = new Map(this.#hosts.map((host, at) => [host, at + 1]));
     const problemOf = (voterKey: VoterKey): string | null => keyring.problemOf(voterKey);
-    this.#bootstrap = new Bootstrap({ group, members: this.#hosts, problemOf }, keyring.own);
-    const initialVoters = era?.voterKeys.filter(votes) ?? keyring.initialVoters;
-    if (initialVoters !== null) this.#run(initialVoters, listeners, context);
+    this.#bootstrap = new BootstrapKeyExchange(
+      { group, members: this.#hosts, problemOf },
+      keyring.ownVoterKey,
+    );
+    const initialVoters = era?.voterKeys.filter(isVoter) ?? keyring.initialVoters;
+    if (initialVoters !== null) this.#run(initialVoters, nonVoterKeys, context);
     else this.#introduce(context);
   }
 
@@ -129,7 +137,7 @@ class PbftReplica {
       case 'linkUp':
         return this.#linkUp(message.peer, context);
       case 'linkDown':
-        this.#linked.delete(message.peer);
+        this.#linkedPeers.delete(message.peer);
         return this.#reportStatus();
       case 'envelope':
         return this.#onEnvelope(message, context);
@@ -156,7 +164,7 @@ class PbftReplica {
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, voterKeys);
     }
-    context.setTimer('introduce', context.nowUs() + INTRODUCE_US, {
+    context.setTimer('introduce', context.nowUs() + KEY_BROADCAST_INTERVAL_US, {
       type: 'timer',
       id: 'introduce',
     });
@@ -178,7 +186,7 @@ class PbftReplica {
     if (initialVoters === null || this.#isBootstrapped) return;
     this.#isBootstrapped = true;
     const done = context.completion<void>((outcome) => ({ type: 'bootstrapped', outcome }));
-    this.#options.keyring.bootstrap(initialVoters, done);
+    this.#options.keyring.storeInitialVoters(initialVoters, done);
   }
 
   #onBootstrapped(outcome: Outcome<void>, context: Context): void {
@@ -193,7 +201,11 @@ class PbftReplica {
     this.#run(initialVoters, [], context);
   }
 
-  #run(initialVoters: readonly VoterKey[], listeners: readonly VoterKey[], context: Context): void {
+  #run(
+    initialVoters: readonly VoterKey[],
+    nonVoterKeys: readonly VoterKey[],
+    context: Context,
+  ): void {
     const { group, self, bootCount, log, keyring, digest, application, timing, limits } =
       this.#options;
     const { checkpointEvery, window } = checkedLimits(limits);
@@ -201,9 +213,9 @@ class PbftReplica {
     const genesis = { group, era, founders: initialVoters, checkpointEvery, window };
     const domain = { group: genesisDigest(digest, genesis), epoch: era };
     const pbft = createPbft({
-      self: this.#ids.get(self) ?? 0,
+      self: this.#memberIdByHost.get(self) ?? 0,
       members: initialVoters.length,
-      listeners: listeners.length,
+      listeners: nonVoterKeys.length,
       domain,
       bootCount,
       digest,
@@ -219,7 +231,7 @@ class PbftReplica {
     this.#running = {
       pbft,
       genesis,
-      signatures: keyring.signatures([...initialVoters, ...listeners]),
+      signatures: keyring.signatures([...initialVoters, ...nonVoterKeys]),
     };
     this.#step({ type: 'start' }, context);
     this.#flush(context);
@@ -240,15 +252,15 @@ class PbftReplica {
     const queued = this.#running?.pbft.status().waiting ?? 0;
     if (!this.#proposals.add({ command, deadlineUs, done }, queued)) return;
     if (timeoutMs !== null) this.#watchDeadlines(context);
-    if (this.#running === null || this.#isFlushing) return;
-    this.#isFlushing = true;
+    if (this.#running === null || this.#isFlushQueued) return;
+    this.#isFlushQueued = true;
     // Uses a completion because, unlike an ordinary message, it cannot be dropped by a full
     // mailbox.
     context.completion<void>(() => ({ type: 'flush' }))(succeeded(undefined));
   }
 
   #flush(context: Context): void {
-    this.#isFlushing = false;
+    this.#isFlushQueued = false;
     this.#step({ type: 'propose', commands: this.#proposals.takeNew() }, context);
   }
 
@@ -267,17 +279,17 @@ class PbftReplica {
   }
 
   #watchDeadlines(context: Context): void {
-    if (this.#isWatching) return;
-    this.#isWatching = true;
+    if (this.#isDeadlineTimerSet) return;
+    this.#isDeadlineTimerSet = true;
     const message = { type: 'timer', id: 'patience' } as const;
-    context.setTimer('patience', context.nowUs() + TIMEOUT_US, message);
+    context.setTimer('patience', context.nowUs() + DEADLINE_POLL_INTERVAL_US, message);
   }
 
   #onTimer(id: MessageOf<'timer'>['id'], context: Context): void {
     if (id === 'introduce') return this.#running === null ? this.#introduce(context) : undefined;
     if (id !== 'patience') return this.#step({ type: 'timer', id }, context);
-    this.#isWatching = false;
-    const why = this.#running?.pbft.status().stuck ?? null;
+    this.#isDeadlineTimerSet = false;
+    const why = this.#running?.pbft.status().stuckReason ?? null;
     this.#proposals.expire(context.nowUs(), () =>
       why === null ? noQuorumError(this.#status()) : clusterStuckError(why),
     );
@@ -287,20 +299,20 @@ class PbftReplica {
   // ---- from peers ---------------------------------------------------------------------------------
 
   #linkUp(peer: string, context: Context): void {
-    const member = this.#ids.get(peer);
+    const member = this.#memberIdByHost.get(peer);
     if (member === undefined) return;
-    this.#linked.add(peer);
+    this.#linkedPeers.add(peer);
     this.#reportStatus();
     if (this.#running !== null) return this.#step({ type: 'linkUp', member }, context);
     this.#options.send(peer, this.#bootstrap.encode());
   }
 
   #onEnvelope({ peer, envelope }: MessageOf<'envelope'>, context: Context): void {
-    const from = this.#ids.get(peer);
+    const from = this.#memberIdByHost.get(peer);
     const bytes = envelope.body ?? new Uint8Array();
     if (from === undefined) return this.#refuse(peer, 'its sender is not a member of the cluster');
     // The `linkUp` event may have been dropped by a full mailbox.
-    if (!this.#linked.has(peer)) this.#linkUp(peer, context);
+    if (!this.#linkedPeers.has(peer)) this.#linkUp(peer, context);
     const message = decodeMessage(this.#options.group, bytes);
     if (message !== null) return this.#step({ type: 'message', from, message }, context);
     const voterKeys = decodeVoterKeys(bytes);
@@ -311,8 +323,12 @@ class PbftReplica {
 
   /** Logs only once per peer, because a peer that sends one bad message usually sends many. */
   #refuse(peer: string, why: string): void {
-    if (this.#refused.has(peer) || this.#refused.size > this.#hosts.length) return;
-    this.#refused.add(peer);
+    if (
+      this.#peersWithLoggedRefusal.has(peer) ||
+      this.#peersWithLoggedRefusal.size > this.#hosts.length
+    )
+      return;
+    this.#peersWithLoggedRefusal.add(peer);
     const { group, report } = this.#options;
     report?.({ group, peer, code: 'ERR_DWCP_PROTOCOL' }, `a message was refused: ${why}`);
   }
@@ -326,9 +342,9 @@ class PbftReplica {
     for (const effect of pbft.step(input, context.nowUs())) {
       this.#begin(effect, context);
     }
-    const { executed, workingView, stuck: why } = pbft.status();
-    if (why !== null && before.stuck === null) this.#onStuck(clusterStuckError(why));
-    if (workingView !== before.workingView || why !== before.stuck) this.#reportStatus();
+    const { executed, workingView, stuckReason: why } = pbft.status();
+    if (why !== null && before.stuckReason === null) this.#onStuck(clusterStuckError(why));
+    if (workingView !== before.workingView || why !== before.stuckReason) this.#reportStatus();
     if (executed !== before.executed) this.#options.onApplied?.(executed);
   }
 
@@ -390,9 +406,10 @@ class PbftReplica {
 
   #send(to: number, message: Message): void {
     const { group, send } = this.#options;
-    if (this.#sent?.message !== message)
-      this.#sent = { message, body: encodeMessage(group, message) };
-    if (this.#sent.body.length <= BODY_BYTES_MAX) send(this.#hostOf(to), this.#sent.body);
+    if (this.#lastEncoded?.message !== message)
+      this.#lastEncoded = { message, body: encodeMessage(group, message) };
+    if (this.#lastEncoded.body.length <= BODY_BYTES_MAX)
+      send(this.#hostOf(to), this.#lastEncoded.body);
   }
 
   #onInputReady(input: Outcome<Input>, context: Context): void {
@@ -430,11 +447,11 @@ class PbftReplica {
       voters: this.#voters,
       waiting: this.#proposals,
       status: this.#running?.pbft.status() ?? null,
-      missing:
+      missingVoters:
         this.#running === null
           ? this.#bootstrap.missing
-          : this.#voters.filter((host) => host !== self && !this.#linked.has(host)),
-      isOutside: this.#bootstrap.isKeyLost,
+          : this.#voters.filter((host) => host !== self && !this.#linkedPeers.has(host)),
+      isOwnKeyUnknown: this.#bootstrap.isKeyLost,
       haltReason: this.#haltError?.message ?? null,
     });
   }

@@ -9,7 +9,7 @@ import { refuseOtherGroup } from './keyring.ts';
 import { createPbftDependencies, type Tamper } from './open.ts';
 import type { OpenedKeys, PbftReplicaOptions } from './options.ts';
 import { spawnPbftReplica } from './replica.ts';
-import { tooFewVoters } from './status.ts';
+import { tooFewVotersError } from './status.ts';
 
 type ForwardedOption =
   | 'group'
@@ -30,12 +30,12 @@ export interface StartPbftOptions
 export function startPbft(options: StartPbftOptions): Promise<StandaloneMember> {
   const { identity, group, tamper } = options;
   return startStandalone(options, async ({ host, disk, links, members }) => {
-    const refusal = tooFewVoters(members);
+    const refusal = tooFewVotersError(members);
     if (refusal !== null) throw refusal;
     const storage = new DiskStorage(disk);
     const { openKeys, openLog } = createPbftDependencies({ disk, storage, identity }, tamper);
     const log = await toPromise<OpenedPbftLog>((done) => openLog(1, done));
-    const { tampered, ...keys } = await toPromise<OpenedKeys>((done) => openKeys(group, done));
+    const { tamperMessage, ...keys } = await toPromise<OpenedKeys>((done) => openKeys(group, done));
     refuseOtherGroup(keys.keyring, group, [...members].sort());
     return spawnPbftReplica(host, {
       ...options,
@@ -49,7 +49,7 @@ export function startPbft(options: StartPbftOptions): Promise<StandaloneMember> 
         options.onEvidence?.(evidence);
       },
       send: (peer, message) => {
-        for (const body of tampered(peer, message)) {
+        for (const body of tamperMessage(peer, message)) {
           links.send(peer, { from: 'replica', to: 'replica', body });
         }
       },

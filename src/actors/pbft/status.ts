@@ -4,7 +4,7 @@
  */
 
 import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
-import { MEMBERS_MIN, quorumOf } from '../../protocols/consensus/quorum.ts';
+import { PBFT_MEMBERS_MIN, pbftQuorumOf } from '../../protocols/consensus/quorum.ts';
 import { primaryOf } from '../../protocols/pbft/primary.ts';
 import type { PbftStatus } from '../../protocols/pbft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -17,15 +17,15 @@ export interface PbftStatusDependencies {
   /** Null while the replica is not running. */
   readonly status: PbftStatus | null;
   /** Voters without a link to this host. During bootstrap, voters whose keys are still unknown. */
-  readonly missing: readonly string[];
+  readonly missingVoters: readonly string[];
   readonly waiting: { readonly count: number; readonly bytes: number };
   /** The cluster does not know this host's current voting key. */
-  readonly isOutside: boolean;
+  readonly isOwnKeyUnknown: boolean;
   readonly haltReason: string | null;
 }
 
 export function pbftStatus(dependencies: PbftStatusDependencies): ReplicaStatus {
-  const { group, self, voters, status, missing, haltReason, waiting } = dependencies;
+  const { group, self, voters, status, missingVoters, haltReason, waiting } = dependencies;
   const problem = haltReason ?? problemOf(dependencies);
   const term = status?.workingView ?? status?.view ?? 0;
   const leader = problem === null ? (voters[primaryOf(term, voters.length) - 1] ?? null) : null;
@@ -38,7 +38,7 @@ export function pbftStatus(dependencies: PbftStatusDependencies): ReplicaStatus 
     phase: haltReason !== null ? 'halted' : status === null ? 'loading' : 'running',
     role: leader === self ? 'leader' : 'follower',
     term,
-    missing,
+    missing: missingVoters,
     commitIndex: applied,
     appliedIndex: applied,
     waitingProposals: waiting.count,
@@ -51,28 +51,28 @@ function problemOf({
   self,
   voters,
   status,
-  missing,
-  isOutside,
+  missingVoters,
+  isOwnKeyUnknown,
 }: PbftStatusDependencies): string | null {
-  if (isOutside)
+  if (isOwnKeyUnknown)
     return `the cluster does not know this host's voting key: run "dwcp group add ${self}" on its voters`;
-  const unreachableText = `${missing.join(', ')} unreachable`;
+  const unreachableText = `${missingVoters.join(', ')} unreachable`;
   if (status === null) return `the cluster is bootstrapping: ${unreachableText}`;
-  const quorum = quorumOf(voters.length);
-  if (voters.length - missing.length < quorum)
+  const quorum = pbftQuorumOf(voters.length);
+  if (voters.length - missingVoters.length < quorum)
     return `no quorum: ${unreachableText}, and ${quorum} of ${voters.length} hosts must agree`;
-  if (status.isRecollecting)
+  if (status.isAwaitingRollbackCheck)
     return 'this host has restarted, and is checking its last votes with the other voters';
-  if (status.stuck !== null) return `${GROUP_IS_STUCK}: ${status.stuck}`;
+  if (status.stuckReason !== null) return `${GROUP_IS_STUCK}: ${status.stuckReason}`;
   return status.workingView === null
     ? `the cluster is choosing a new primary (view ${status.view})`
     : null;
 }
 
 /** An error if there are too few voters to tolerate one Byzantine host, else null. */
-export function tooFewVoters({ length }: readonly string[]): DwcpError | null {
-  if (length >= MEMBERS_MIN) return null;
+export function tooFewVotersError({ length }: readonly string[]): DwcpError | null {
+  if (length >= PBFT_MEMBERS_MIN) return null;
   return new DwcpError('ERR_DWCP_CONFIG', `${length} voters are too few for consensus "pbft"`, {
-    hint: `It needs at least ${MEMBERS_MIN} voters to tolerate a faulty one. Add voters with "dwcp group add".`,
+    hint: `It needs at least ${PBFT_MEMBERS_MIN} voters to tolerate a faulty one. Add voters with "dwcp group add".`,
   });
 }

@@ -3,12 +3,12 @@ import { dwcp } from '#wire';
 import {
   certificateFromWire,
   certificateToWire,
-  isNumber,
+  isPositiveCounter,
   signedFromWire,
 } from '../../protocols/pbft/statement.ts';
 import type { Message, StatementMessage, ViewStatus } from '../../protocols/pbft/types.ts';
 
-const DIGEST = /^[0-9a-f]{64}$/;
+const DIGEST_PATTERN = /^[0-9a-f]{64}$/;
 
 export function encodeMessage(group: string, message: Message): Uint8Array {
   return dwcp.PbftMessage.encode({ group, ...toWire(message) }).finish();
@@ -104,8 +104,8 @@ function viewStatusFromWire(
   wire: dwcp.IPbftStatus,
 ): (ViewStatus & { readonly type: 'status' }) | null {
   const { view, active = false, stable = 0, executed = 0 } = wire;
-  const areNumbers = [stable, executed].every((each) => each === 0 || isNumber(each));
-  if (!isNumber(view) || !areNumbers) return null;
+  const areNumbers = [stable, executed].every((each) => each === 0 || isPositiveCounter(each));
+  if (!isPositiveCounter(view) || !areNumbers) return null;
   return {
     type: 'status',
     view,
@@ -116,5 +116,5 @@ function viewStatusFromWire(
 }
 
 function isDigest(value: unknown): value is string {
-  return typeof value === 'string' && DIGEST.test(value);
+  return typeof value === 'string' && DIGEST_PATTERN.test(value);
 }

@@ -17,43 +17,48 @@ const READING_TTL_US = 2_000_000;
 const CACHE_TTL_DURING_MIGRATIONS_US = 60_000_000;
 const FINAL_PHASES = ['completed', 'failed', 'cancelled'];
 
-export function capacityGauge(
+export function cachedCapacityReader(
   view: NodeView,
   capacity: () => HostCapacity,
 ): (nowUs: number) => CapacityReading {
-  let last: CapacityReading | null = null;
-  let readUs = 0;
+  let lastReading: CapacityReading | null = null;
+  let readAtUs = 0;
   return (nowUs) => {
-    const isQuiet = [...view.migrations.values()].every(({ phase }) =>
+    const hasNoActiveMigration = [...view.migrations.values()].every(({ phase }) =>
       FINAL_PHASES.includes(phase),
     );
     if (
-      last !== null &&
-      nowUs - readUs < (isQuiet ? READING_TTL_US : CACHE_TTL_DURING_MIGRATIONS_US)
+      lastReading !== null &&
+      nowUs - readAtUs < (hasNoActiveMigration ? READING_TTL_US : CACHE_TTL_DURING_MIGRATIONS_US)
     )
-      return last;
+      return lastReading;
     const { freeMemoryBytes, machine } = capacity();
     const vms = [...view.guests.values(), ...startingVms(view)];
     const usedBytes = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-    const held = totalOf(heldCopies(view));
-    last = { memoryBytes: Math.max(0, freeMemoryBytes) + usedBytes + held, machine };
-    readUs = nowUs;
-    return last;
+    const held = sumBytes(heldCopyBytesByVm(view));
+    lastReading = { memoryBytes: Math.max(0, freeMemoryBytes) + usedBytes + held, machine };
+    readAtUs = nowUs;
+    return lastReading;
   };
 }
 
 /** The memory that held migrations have reserved on this host, by VM. A reading includes it. */
-export function heldCopies({ migrations, guests }: NodeView): Readonly<Record<string, number>> {
+export function heldCopyBytesByVm({
+  migrations,
+  guests,
+}: NodeView): Readonly<Record<string, number>> {
   const held = [...migrations.values()].filter(
     ({ side, hold, guest }) => side === 'destination' && hold !== null && !guests.has(guest),
   );
   return Object.fromEntries(held.map(({ guest, totalBytes }) => [guest, totalBytes]));
 }
 
-export function startingVms({ starting, guests }: NodeView): readonly VmFacts[] {
-  return [...starting.values()].map(({ facts }) => facts).filter(({ name }) => !guests.has(name));
+export function startingVms({ slowStartingVms, guests }: NodeView): readonly VmFacts[] {
+  return [...slowStartingVms.values()]
+    .map(({ facts }) => facts)
+    .filter(({ name }) => !guests.has(name));
 }
 
-export function totalOf(copies: Readonly<Record<string, number>>): number {
+export function sumBytes(copies: Readonly<Record<string, number>>): number {
   return Object.values(copies).reduce((sum, bytes) => sum + bytes, 0);
 }

@@ -10,7 +10,7 @@ import { untrustedPeerProblem } from '../../protocols/placement/plans/orders.ts'
 import {
   type CheckReport,
   type ChecksInput,
-  PlanChecks,
+  PlanDryRuns,
 } from '../../protocols/placement/plans/plan-checks.ts';
 import { failed, type Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
@@ -30,32 +30,38 @@ export type PlanCheckMessage =
 
 type Context<M> = ActorContext<M | PlanCheckMessage>;
 
-interface Run<Q> {
-  readonly question: Q;
-  readonly checks: PlanChecks;
+interface PlanCheckRun<Q> {
+  readonly planRequest: Q;
+  readonly checks: PlanDryRuns;
 }
 
-export interface CheckedPlansDependencies<Q, M> extends OrderedMigrationsDependencies {
+export interface PlanCheckerDependencies<Q, M> extends OrderedMigrationsDependencies {
   readonly send: (peer: string, message: PlacementMessage) => void;
-  readonly propose: (question: Q, planned: PlannedSteps, context: Context<M>) => void;
+  readonly propose: (planRequest: Q, planned: PlannedSteps, context: Context<M>) => void;
 }
 
 /** With the hosts' reports and the solver, a plan must be ready within the command line's 30 s. */
-const CHECK_WITHIN_US = 15_000_000;
+const PLAN_CHECKS_TIMEOUT_US = 15_000_000;
 
-export class CheckedPlans<Q extends { readonly goal: PlanGoal }, M> {
-  readonly #dependencies: CheckedPlansDependencies<Q, M>;
-  readonly #runs = new Map<string, Run<Q>>();
+export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
+  readonly #dependencies: PlanCheckerDependencies<Q, M>;
+  readonly #runs = new Map<string, PlanCheckRun<Q>>();
 
-  constructor(dependencies: CheckedPlansDependencies<Q, M>) {
+  constructor(dependencies: PlanCheckerDependencies<Q, M>) {
     this.#dependencies = dependencies;
   }
 
   /** Ends with a call of `propose`, at the latest when the time is up. */
-  begin(question: Q, cluster: Cluster, planned: PlannedSteps, context: Context<M>): void {
+  begin(planRequest: Q, cluster: Cluster, planned: PlannedSteps, context: Context<M>): void {
     const id = randomHex(this.#dependencies.random, 8);
-    this.#runs.set(id, { question, checks: new PlanChecks(question.goal, cluster, planned) });
-    context.setTimer(`checks-${id}`, context.nowUs() + CHECK_WITHIN_US, { type: 'checksLate', id });
+    this.#runs.set(id, {
+      planRequest,
+      checks: new PlanDryRuns(planRequest.goal, cluster, planned),
+    });
+    context.setTimer(`checks-${id}`, context.nowUs() + PLAN_CHECKS_TIMEOUT_US, {
+      type: 'checksLate',
+      id,
+    });
     this.#step(id, { type: 'begin' }, context);
   }
 
@@ -69,17 +75,20 @@ export class CheckedPlans<Q extends { readonly goal: PlanGoal }, M> {
 
   onReport(from: string, order: CheckOrder, report: CheckReport, context: Context<M>): void {
     const { id, vm, to } = order;
-    this.#step(id, { type: 'report', way: { vm, from, to }, report }, context);
+    this.#step(id, { type: 'report', route: { vm, from, to }, report }, context);
   }
 
   onOrder(planner: string, order: CheckOrder, context: Context<M>): void {
     const { self, node, ownership, random } = this.#dependencies;
-    const about = { type: 'moveChecked', planner, order } as const;
+    const messageFields = { type: 'moveChecked', planner, order } as const;
     if (planner !== self && ownership.group().consensus?.engine === 'pbft') {
       const report = { type: 'refused', problem: untrustedPeerProblem(self) } as const;
-      return this.receive({ ...about, report }, context);
+      return this.receive({ ...messageFields, report }, context);
     }
-    const done = context.completion<MoveCheck>((check) => ({ ...about, report: reportOf(check) }));
+    const done = context.completion<MoveCheck>((check) => ({
+      ...messageFields,
+      report: reportOf(check),
+    }));
     const { vm: guestName, to, disks } = order;
     const id = newMigrationId(random).migrationId;
     const run = { id, guestName, options: { to, ...(disks && { disks }) }, linkBytesPerSec: 0 };
@@ -97,10 +106,10 @@ export class CheckedPlans<Q extends { readonly goal: PlanGoal }, M> {
       if (effect.type === 'propose') {
         this.#runs.delete(id);
         context.cancelTimer(`checks-${id}`);
-        return propose(run.question, effect.planned, context);
+        return propose(run.planRequest, effect.planned, context);
       }
-      const { vm, from, to } = effect.way;
-      const order = { id, vm, to, disks: run.question.goal.disks };
+      const { vm, from, to } = effect.route;
+      const order = { id, vm, to, disks: run.planRequest.goal.disks };
       if (from === self) this.onOrder(self, order, context);
       else context.effect(() => send(from, { type: 'checkOrder', ...order }));
     }

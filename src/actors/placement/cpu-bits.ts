@@ -3,7 +3,7 @@
  * every host four times a second, and the names would take 2 KiB per VM.
  */
 import type { CpuNeeds } from '../../ports/hypervisor.ts';
-import type { QemuOffer } from '../../ports/vmm/host.ts';
+import type { QemuCapabilities } from '../../ports/vmm/host.ts';
 
 export interface WireCpu {
   readonly cpuKind: string;
@@ -12,14 +12,14 @@ export interface WireCpu {
 
 export function cpuToWire(
   cpu: CpuNeeds | undefined,
-  host: QemuOffer['cpuFeatures'],
+  hostCpuFeatures: QemuCapabilities['cpuFeatures'],
 ): Partial<WireCpu> {
   if (cpu === undefined) return {};
-  const hostFeatures = host[cpu.kind] ?? [];
-  const has = new Set(cpu.features);
+  const hostFeatures = hostCpuFeatures[cpu.kind] ?? [];
+  const vmFeatures = new Set(cpu.features);
   const bits = new Uint8Array(Math.ceil(hostFeatures.length / 8));
   hostFeatures.forEach((name, at) => {
-    if (has.has(name)) bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));
+    if (vmFeatures.has(name)) bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));
   });
   return { cpuKind: cpu.kind, cpuFeatureBits: bits };
 }
@@ -30,9 +30,9 @@ export function cpuToWire(
  */
 export function cpuFromWire(
   { cpuKind: kind, cpuFeatureBits: bits }: WireCpu,
-  host: QemuOffer['cpuFeatures'],
+  hostCpuFeatures: QemuCapabilities['cpuFeatures'],
 ): { readonly cpu?: CpuNeeds } {
-  const hostFeatures = Object.hasOwn(host, kind) ? host[kind] : undefined;
+  const hostFeatures = Object.hasOwn(hostCpuFeatures, kind) ? hostCpuFeatures[kind] : undefined;
   if (hostFeatures === undefined) return {};
   return {
     cpu: { kind, features: hostFeatures.filter((_, at) => ((bits[at >> 3] ?? 0) >> (at & 7)) & 1) },

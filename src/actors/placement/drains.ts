@@ -14,7 +14,7 @@ interface Drain {
   readonly isWitness?: boolean | undefined;
 }
 
-const DRAINS: DocumentKind<Drain> = {
+const DRAIN_DOCUMENT_KIND: DocumentKind<Drain> = {
   prefix: 'drained/',
   purpose: 'drain',
   schema: z.object({
@@ -23,7 +23,7 @@ const DRAINS: DocumentKind<Drain> = {
     isWitness: z.boolean().optional(),
   }),
   // Voters agree on a drain even if a VM came or went between their commands.
-  seconds: (ownDocument, draft) =>
+  isEquivalentDraft: (ownDocument, draft) =>
     ownDocument.isDrained === draft.isDrained && ownDocument.isWitness === draft.isWitness,
 };
 
@@ -32,7 +32,7 @@ export class Drains {
   readonly #dependencies: ShelfDependencies;
 
   constructor(dependencies: ShelfDependencies) {
-    this.#shelf = new Shelf(dependencies, DRAINS);
+    this.#shelf = new Shelf(dependencies, DRAIN_DOCUMENT_KIND);
     this.#dependencies = dependencies;
   }
 
@@ -46,9 +46,9 @@ export class Drains {
   }
 
   drain(host: string, done: Completion<void>): void {
-    const next = (): Outcome<Drain> => {
+    const nextDrainDocument = (): Outcome<Drain> => {
       const { machine } = this.#dependencies.applied;
-      const refusal = refusalOf(host, machine);
+      const refusal = refusalToDrain(host, machine);
       if (refusal !== null) return failed(refusal);
       // A repeated drain must not forget the VMs that have left since the first.
       const previousVms = this.has(host) ? this.formerVms(host) : [];
@@ -56,7 +56,7 @@ export class Drains {
       const vms = [...new Set([...previousVms, ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
       return succeeded({ ...this.#shelf.get(host), isDrained: true, vms });
     };
-    this.#shelf.change(host, next, done);
+    this.#shelf.change(host, nextDrainDocument, done);
   }
 
   isWitness(host: string): boolean {
@@ -64,27 +64,29 @@ export class Drains {
   }
 
   closeWitness(host: string, done: Completion<void>): void {
-    const next = (): Outcome<Drain> => {
+    const nextDrainDocument = (): Outcome<Drain> => {
       const { machine } = this.#dependencies.applied;
-      const refusal = machine.isNeeded(host) ? hasVms(host) : refusalOf(host, machine);
+      const refusal = machine.isNeeded(host)
+        ? witnessHasVmsError(host)
+        : refusalToDrain(host, machine);
       if (refusal !== null) return failed(refusal);
       return succeeded({ isDrained: true, vms: [], isWitness: true });
     };
-    this.#shelf.change(host, next, done);
+    this.#shelf.change(host, nextDrainDocument, done);
   }
 
   reopen(host: string, done: Completion<void>): void {
-    const next = (): Outcome<Drain | null> => {
+    const nextDrainDocument = (): Outcome<Drain | null> => {
       const drain = this.#shelf.get(host);
       if (drain !== null) return succeeded({ vms: drain.vms, isDrained: false });
-      const refusal = refusalOf(host, this.#dependencies.applied.machine);
+      const refusal = refusalToDrain(host, this.#dependencies.applied.machine);
       return refusal === null ? succeeded(null) : failed(refusal);
     };
-    this.#shelf.change(host, next, done);
+    this.#shelf.change(host, nextDrainDocument, done);
   }
 }
 
-function refusalOf(host: string, machine: OwnershipMachine): DwcpError | null {
+function refusalToDrain(host: string, machine: OwnershipMachine): DwcpError | null {
   if (!machine.hosts.has(host)) {
     return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${host}" is in the cluster`, {
       hint: 'See the hosts with: dwcp host list',
@@ -93,7 +95,7 @@ function refusalOf(host: string, machine: OwnershipMachine): DwcpError | null {
   return upgradeRequiredRefusal('draining a host', machine);
 }
 
-function hasVms(host: string): DwcpError {
+function witnessHasVmsError(host: string): DwcpError {
   const what = `"${host}" cannot become a witness: it has VMs, or their only disks`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Move them first: dwcp host drain ${host}`,

@@ -7,16 +7,16 @@ export interface HostReader {
   /** Asks every host again. The answers arrive later. */
   queryHosts(): void;
   /** Whether every reachable host has answered the last query. */
-  isComplete(): boolean;
+  haveAllAnswered(): boolean;
   cluster(nowUs: number): Cluster;
 }
 
 /** What a host has reported about itself is not used for placing VMs once it is older than this. */
-const AGE_MAX_US = 5_000_000;
+const HOST_REPORT_AGE_MAX_US = 5_000_000;
 
 export interface HostTableDependencies {
   readonly peers: () => readonly string[];
-  readonly own: (nowUs: number) => HostFacts;
+  readonly ownFacts: (nowUs: number) => HostFacts;
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
   readonly drains: Pick<Drains, 'has' | 'formerVms'>;
@@ -27,8 +27,8 @@ export interface HostTableDependencies {
 
 export class HostTable implements HostReader {
   readonly #dependencies: HostTableDependencies;
-  readonly #up = new Set<string>();
-  readonly #waiting = new Set<string>();
+  readonly #linkedPeers = new Set<string>();
+  readonly #peersYetToAnswer = new Set<string>();
   readonly #reports = new Map<string, { readonly facts: HostFacts; readonly atUs: number }>();
 
   constructor(dependencies: HostTableDependencies) {
@@ -36,39 +36,39 @@ export class HostTable implements HostReader {
   }
 
   up(peer: string): void {
-    this.#up.add(peer);
+    this.#linkedPeers.add(peer);
   }
 
   get linked(): ReadonlySet<string> {
-    return this.#up;
+    return this.#linkedPeers;
   }
 
   down(peer: string): void {
-    this.#up.delete(peer);
-    this.#waiting.delete(peer);
+    this.#linkedPeers.delete(peer);
+    this.#peersYetToAnswer.delete(peer);
     this.#reports.delete(peer);
   }
 
   recordFacts(facts: HostFacts, nowUs: number): void {
-    if (!this.#up.has(facts.name)) return;
-    this.#waiting.delete(facts.name);
+    if (!this.#linkedPeers.has(facts.name)) return;
+    this.#peersYetToAnswer.delete(facts.name);
     this.#reports.set(facts.name, { facts, atUs: nowUs });
   }
 
   queryHosts(): void {
-    for (const peer of this.#up) {
-      this.#waiting.add(peer);
+    for (const peer of this.#linkedPeers) {
+      this.#peersYetToAnswer.add(peer);
       this.#dependencies.query(peer);
     }
   }
 
-  isComplete(): boolean {
-    return this.#waiting.size === 0;
+  haveAllAnswered(): boolean {
+    return this.#peersYetToAnswer.size === 0;
   }
 
   /** A host whose last report came before `sinceUs` counts as silent. */
-  cluster(nowUs: number, sinceUs: number = nowUs - AGE_MAX_US): Cluster {
-    const hosts = [this.#dependencies.own(nowUs)];
+  cluster(nowUs: number, sinceUs: number = nowUs - HOST_REPORT_AGE_MAX_US): Cluster {
+    const hosts = [this.#dependencies.ownFacts(nowUs)];
     const silentHosts: string[] = [];
     for (const peer of this.#dependencies.peers()) {
       const report = this.#reports.get(peer);

@@ -7,12 +7,12 @@
 import type { PeerForecast } from '../../ports/placement.ts';
 import { LinkForecaster, SAMPLE_SECONDS } from '../../protocols/forecast/link-forecast.ts';
 import { PathMeter } from '../../protocols/link/mode-path.ts';
-import type { LinkSamples } from '../../system/link-samples.ts';
-import { nextBeatUs } from '../../util/beat.ts';
+import type { LinkBandwidthSamples } from '../../system/link-samples.ts';
+import { nextAlignedTickUs } from '../../util/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
 
-const POLL_INTERVAL_US = 1_000_000;
+const LINK_SAMPLE_INTERVAL_US = 1_000_000;
 
 interface WatchedLink {
   readonly meter: PathMeter;
@@ -21,16 +21,16 @@ interface WatchedLink {
    * One throughput value for each second in which the link was saturated. Every `SAMPLE_SECONDS`
    * values are averaged into one sample for the forecaster.
    */
-  seconds: readonly number[];
+  perSecondRates: readonly number[];
   samples: number;
 }
 
 export class LinkForecasts {
   readonly #view: NodeView;
-  readonly #samples: LinkSamples;
+  readonly #samples: LinkBandwidthSamples;
   readonly #links = new Map<string, WatchedLink>();
 
-  constructor(view: NodeView, samples: LinkSamples) {
+  constructor(view: NodeView, samples: LinkBandwidthSamples) {
     this.#view = view;
     this.#samples = samples;
   }
@@ -38,17 +38,17 @@ export class LinkForecasts {
   sample(nowUs: number): void {
     for (const [peer, bulk] of this.#view.links) {
       const link = this.#watched(peer);
-      const limitBytesPerSec = this.#view.bandwidth.get(peer) ?? 0;
+      const limitBytesPerSec = this.#view.bandwidthLimitByPeer.get(peer) ?? 0;
       const facts = bulk.pathFacts();
-      const linkSample = link.meter.sample({ nowUs, facts, pingUs: null, limitBytesPerSec });
-      // `most`, the upper bound of the link's bandwidth, is known only while the link is saturated.
+      const linkSample = link.meter.sample({ nowUs, facts, pingRttUs: null, limitBytesPerSec });
+      // `upperBound`, the upper bound of the link's bandwidth, is known only while the link is saturated.
       // Skip any other second.
-      const rate = linkSample?.bytesPerSec.most ?? null;
+      const rate = linkSample?.bytesPerSec.upperBound ?? null;
       if (rate === null) continue;
-      link.seconds = [...link.seconds, rate];
-      if (link.seconds.length < SAMPLE_SECONDS) continue;
-      const mean = link.seconds.reduce((sum, each) => sum + each, 0) / SAMPLE_SECONDS;
-      link.seconds = [];
+      link.perSecondRates = [...link.perSecondRates, rate];
+      if (link.perSecondRates.length < SAMPLE_SECONDS) continue;
+      const mean = link.perSecondRates.reduce((sum, each) => sum + each, 0) / SAMPLE_SECONDS;
+      link.perSecondRates = [];
       link.samples += 1;
       link.forecaster.add(mean);
       this.#samples.add(peer, link.samples * SAMPLE_SECONDS, mean);
@@ -71,7 +71,7 @@ export class LinkForecasts {
     const link = {
       meter: new PathMeter(),
       forecaster,
-      seconds: [],
+      perSecondRates: [],
       samples: previousSamples.length,
     };
     this.#links.set(peer, link);
@@ -84,18 +84,20 @@ type SampleMessage = { readonly type: 'look' };
 export function forecastActor(
   forecasts: LinkForecasts,
 ): SpawnOptions<LinkForecasts, SampleMessage> {
-  const later = (context: ActorContext<SampleMessage>): void =>
-    context.setTimer('look', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
+  const scheduleSample = (context: ActorContext<SampleMessage>): void =>
+    context.setTimer('look', nextAlignedTickUs(context.nowUs(), LINK_SAMPLE_INTERVAL_US), {
+      type: 'look',
+    });
   return {
     name: 'forecast',
     mailboxLimit: 1,
     initialState: (context) => {
-      later(context);
+      scheduleSample(context);
       return forecasts;
     },
     behavior: (state, _poll, context) => {
       state.sample(context.nowUs());
-      later(context);
+      scheduleSample(context);
       return state;
     },
   };

@@ -8,7 +8,7 @@ import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeView } from '../view/view.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
-const MIGRATIONS_CONSIDERED = 5;
+const RECENT_MIGRATION_COUNT = 5;
 /**
  * A link's pessimistic bandwidth estimate is this fraction of its expected bandwidth, unless its
  * forecast provides a prediction interval.
@@ -28,7 +28,7 @@ export class LinkRates {
    * Each link's configured bandwidth limit. An entry is refreshed only when its link is idle,
    * because a placement plan temporarily changes the limit while its migrations run.
    */
-  readonly #limits = new Map<string, number>();
+  readonly #bandwidthLimitByPeer = new Map<string, number>();
 
   constructor(view: NodeView, history: MigrationHistory, migrationBandwidth: number) {
     this.#view = view;
@@ -52,7 +52,7 @@ export class LinkRates {
    * link. 0 if there were none.
    */
   #recentPeakRate(peer: string): number {
-    return Math.max(0, ...this.#history.ratesTo(peer).slice(-MIGRATIONS_CONSIDERED));
+    return Math.max(0, ...this.#history.ratesTo(peer).slice(-RECENT_MIGRATION_COUNT));
   }
 
   /** The bandwidth estimate of each link that is up. Links of unknown bandwidth are omitted. */
@@ -60,9 +60,12 @@ export class LinkRates {
     const forecasts = this.#forecastsByPeer();
     return [...this.#view.links.keys()].flatMap((peer): readonly LinkRate[] => {
       if (this.#history.isQuiet(peer, nowUs)) {
-        this.#limits.set(peer, this.#view.bandwidth.get(peer) ?? 0);
+        this.#bandwidthLimitByPeer.set(peer, this.#view.bandwidthLimitByPeer.get(peer) ?? 0);
       }
-      const limit = lowestLimit(this.#limits.get(peer) ?? 0, this.#migrationBandwidth);
+      const limit = lowestLimit(
+        this.#bandwidthLimitByPeer.get(peer) ?? 0,
+        this.#migrationBandwidth,
+      );
       const forecast = forecasts.get(peer);
       const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.#recentPeakRate(peer), limit);
       if (bytesPerSec === 0) return [];

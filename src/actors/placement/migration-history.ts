@@ -8,29 +8,29 @@ import type { MigrationFacts } from '../../protocols/placement/cluster.ts';
 
 type Requester = Pick<GroupMove, 'operator' | 'planId'>;
 
-interface Entry {
+interface HistoryEntry {
   readonly status: MigrationStatus;
   readonly meter: MigrationMeter;
-  readonly askedUs: number;
-  readonly seenUs: number;
+  readonly requestedAtUs: number;
+  readonly updatedAtUs: number;
 }
 
-const ENDED_MAX = 256;
+const ENDED_MIGRATIONS_KEPT = 256;
 /** For how many migrations the requester is remembered. This exceeds what a host can queue. */
 const REQUESTERS_MAX = 2_048;
 /**
  * How long after a migration has ended its link still counts as busy. The delay is needed because
  * the migration's bandwidth limit is removed from the link slightly after the end.
  */
-const QUIET_US = 1_000_000;
-const ENDINGS: Partial<Record<MigrationPhase, GroupMove['state']>> = {
+const LINK_IDLE_DELAY_US = 1_000_000;
+const STATE_BY_FINAL_PHASE: Partial<Record<MigrationPhase, GroupMove['state']>> = {
   completed: 'moved',
   failed: 'failed',
   cancelled: 'stopped',
 };
 
 export class MigrationHistory {
-  readonly #entries = new Map<string, Entry>();
+  readonly #entries = new Map<string, HistoryEntry>();
   readonly #requesters = new Map<string, Requester>();
 
   attribute(migrationId: string, requester: Requester): void {
@@ -47,40 +47,42 @@ export class MigrationHistory {
     const meter =
       existingEntry?.status.isWaiting === false ? existingEntry.meter : new MigrationMeter(sample);
     meter.add(sample);
-    const askedUs = existingEntry?.askedUs ?? nowUs;
-    this.#entries.set(migrationId, { status, meter, askedUs, seenUs: nowUs });
-    if (!(phase in ENDINGS)) return;
-    const ended = [...this.#entries].filter(([, entry]) => entry.status.phase in ENDINGS);
-    for (const [id] of ended.slice(0, -ENDED_MAX)) this.#entries.delete(id);
+    const requestedAtUs = existingEntry?.requestedAtUs ?? nowUs;
+    this.#entries.set(migrationId, { status, meter, requestedAtUs, updatedAtUs: nowUs });
+    if (!(phase in STATE_BY_FINAL_PHASE)) return;
+    const ended = [...this.#entries].filter(
+      ([, entry]) => entry.status.phase in STATE_BY_FINAL_PHASE,
+    );
+    for (const [id] of ended.slice(0, -ENDED_MIGRATIONS_KEPT)) this.#entries.delete(id);
   }
 
   list(nowUs: number): readonly MigrationFacts[] {
-    return [...this.#entries].map(([migrationId, { status, meter, askedUs }]) => ({
+    return [...this.#entries].map(([migrationId, { status, meter, requestedAtUs }]) => ({
       migrationId,
       vm: status.guest,
       from: status.from,
       to: status.to,
       memoryBytes: status.totalBytes,
-      state: ENDINGS[status.phase] ?? (status.isWaiting ? 'waiting' : 'moving'),
-      ageMs: Math.round((nowUs - askedUs) / 1000),
+      state: STATE_BY_FINAL_PHASE[status.phase] ?? (status.isWaiting ? 'waiting' : 'moving'),
+      ageMs: Math.round((nowUs - requestedAtUs) / 1000),
       ...(this.#requesters.get(migrationId) ?? { operator: null, planId: null }),
-      profile: isTypical(status) ? meter.profile() : null,
+      profile: predictsNextMigration(status) ? meter.profile() : null,
     }));
   }
 
   /** The bandwidths that migrations to `peer` reached, in bytes per second, oldest first. */
   ratesTo(peer: string): readonly number[] {
-    const typical = this.#entriesTo(peer).filter(({ status }) => isTypical(status));
+    const typical = this.#entriesTo(peer).filter(({ status }) => predictsNextMigration(status));
     return typical.flatMap(({ meter }) => meter.linkRate() ?? []);
   }
 
   isQuiet(peer: string, nowUs: number): boolean {
-    const isOver = ({ status, seenUs }: Entry): boolean =>
-      status.phase in ENDINGS && nowUs - seenUs > QUIET_US;
+    const isOver = ({ status, updatedAtUs }: HistoryEntry): boolean =>
+      status.phase in STATE_BY_FINAL_PHASE && nowUs - updatedAtUs > LINK_IDLE_DELAY_US;
     return this.#entriesTo(peer).every(isOver);
   }
 
-  #entriesTo(peer: string): readonly Entry[] {
+  #entriesTo(peer: string): readonly HistoryEntry[] {
     return [...this.#entries.values()].filter(({ status }) => status.to === peer);
   }
 }
@@ -89,7 +91,7 @@ export class MigrationHistory {
  * Whether a finished migration can predict the speed of the next one. It cannot if it was
  * interrupted or held, copied disks or used post-copy.
  */
-function isTypical({ receipt }: MigrationStatus): boolean {
+function predictsNextMigration({ receipt }: MigrationStatus): boolean {
   if (receipt === null || receipt.cutoverMs !== null) return false;
   return receipt.cuts + receipt.restarts + receipt.disks.length === 0 && !receipt.postcopy;
 }

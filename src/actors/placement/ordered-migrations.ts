@@ -6,10 +6,10 @@ import type { MigrationReceipt } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import {
+  MigrationOrderHandler,
   type Order,
   type OrderEffect,
   type OrderInput,
-  Orders,
 } from '../../protocols/placement/plans/orders.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
@@ -37,17 +37,17 @@ export interface OrderedMigrationsDependencies {
 
 export class OrderedMigrations {
   readonly #dependencies: OrderedMigrationsDependencies;
-  readonly #orders: Orders;
+  readonly #orders: MigrationOrderHandler;
 
   constructor(dependencies: OrderedMigrationsDependencies) {
     const { self, ownership, view } = dependencies;
     this.#dependencies = dependencies;
-    this.#orders = new Orders({
+    this.#orders = new MigrationOrderHandler({
       self,
       trustsPeers: () => ownership.group().consensus?.engine !== 'pbft',
-      entry: (vm) => ownership.get(vm),
+      ownershipOf: (vm) => ownership.get(vm),
       guest: (vm) => view.guests.get(vm),
-      held: (vm) => {
+      heldMigrationOf: (vm) => {
         const {
           migrationId = '',
           to = '',
@@ -55,10 +55,12 @@ export class OrderedMigrations {
         } = [...view.migrations.values()].find(
           ({ guest, side, hold }) => guest === vm && side === 'source' && hold !== null,
         ) ?? {};
-        const isInherited = view.inherited.has(migrationId);
-        return hold === null ? undefined : { ...hold, migrationId, to, isInherited };
+        const isInherited = view.inheritedMigrationIds.has(migrationId);
+        return hold === null
+          ? undefined
+          : { ...hold, migrationId, to, predatesAgentStart: isInherited };
       },
-      difference: (vm) => {
+      verificationProblemOf: (vm) => {
         const receipt = this.#receiptOf(vm);
         return receipt ? faultOf(mismatchErrorOf(receipt)) : null;
       },
@@ -87,21 +89,23 @@ export class OrderedMigrations {
     if (effect.type === 'migrate') return this.#migrate(order, context);
     const { node, history, migrationBandwidth } = this.#dependencies;
     const { operator, planId, maxBandwidth } = order.migration;
-    const about = { migrationId: effect.migrationId, done: () => {} };
+    const commandFields = { migrationId: effect.migrationId, done: () => {} };
     switch (effect.type) {
       case 'attribute':
         return history.attribute(effect.migrationId, { operator, planId });
       case 'cancel':
-        return context.effect(() => node.tell({ type: 'cancel', ...about }));
+        return context.effect(() => node.tell({ type: 'cancel', ...commandFields }));
       case 'cutover':
-        return context.effect(() => node.tell({ type: 'cutover', ...about }));
+        return context.effect(() => node.tell({ type: 'cutover', ...commandFields }));
       case 'giveUp': {
         const reason = new DwcpError(effect.problem.code as ErrorCode, effect.problem.message);
-        return context.effect(() => node.tell({ type: 'cancel', reason, ...about }));
+        return context.effect(() => node.tell({ type: 'cancel', reason, ...commandFields }));
       }
       case 'limit': {
         const bytesPerSec = lowestLimit(maxBandwidth, migrationBandwidth);
-        context.effect(() => node.tell({ type: 'setMigrationBandwidth', bytesPerSec, ...about }));
+        context.effect(() =>
+          node.tell({ type: 'setMigrationBandwidth', bytesPerSec, ...commandFields }),
+        );
       }
     }
   }

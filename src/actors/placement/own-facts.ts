@@ -2,12 +2,12 @@
 import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
-import type { QemuOffer, QemuProbe } from '../../ports/vmm/host.ts';
-import { NEEDS_LIBVIRT } from '../../protocols/libvirt/definition.ts';
+import type { QemuCapabilities, QemuProbe } from '../../ports/vmm/host.ts';
+import { LIBVIRT_MACHINE_PROPERTY } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../view/view.ts';
-import { heldCopies, startingVms, totalOf } from './capacity-gauge.ts';
+import { heldCopyBytesByVm, startingVms, sumBytes } from './capacity-gauge.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
@@ -26,7 +26,7 @@ export interface OwnFactsDependencies {
   readonly limits: HostLimits;
   readonly migrationsMax: number;
   readonly view: NodeView;
-  readonly gauge: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
+  readonly readCapacity: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
   readonly probe: QemuProbe | undefined;
   readonly plans: PlanTable;
   readonly history: MigrationHistory;
@@ -34,16 +34,16 @@ export interface OwnFactsDependencies {
 }
 
 /** Built once for all VMs, because a running plan asks for the facts several times a second. */
-const featureSets = new WeakMap<readonly string[], ReadonlySet<string>>();
+const featureSetCache = new WeakMap<readonly string[], ReadonlySet<string>>();
 
 export function ownFacts(dependencies: OwnFactsDependencies, nowUs: number): HostFacts {
   const { self: name, labels, limits, migrationsMax, view, plans } = dependencies;
-  const { memoryBytes: present, machine: hardware } = dependencies.gauge(nowUs);
+  const { memoryBytes: measuredBytes, machine: hardware } = dependencies.readCapacity(nowUs);
   const offer = dependencies.probe?.offer();
   const machine = { ...hardware, ...offer?.machine };
   const cpuFeatures = offer?.cpuFeatures ?? {};
   const guests = [...view.guests.values()];
-  const copies = heldCopies(view);
+  const heldBytesByVm = heldCopyBytesByVm(view);
   return {
     ...limits,
     name,
@@ -51,20 +51,23 @@ export function ownFacts(dependencies: OwnFactsDependencies, nowUs: number): Hos
     machine,
     cpuFeatures,
     movesMax: migrationsMax,
-    memoryBytes: Math.max(0, Math.min(present, limits.memoryBytes || present) - totalOf(copies)),
-    heldCopies: copies,
+    memoryBytes: Math.max(
+      0,
+      Math.min(measuredBytes, limits.memoryBytes || measuredBytes) - sumBytes(heldBytesByVm),
+    ),
+    heldCopies: heldBytesByVm,
     canHold: true,
     plans: plans.running(),
     moves: [...dependencies.history.list(nowUs), ...plans.waitingMigrations()],
     links: dependencies.rates.list(nowUs),
-    roundTripsMs: roundTrips(view),
+    roundTripsMs: minRttMsByPeer(view),
     vms: [
       ...guests.map((guest) => {
-        const facts = vmFacts(guest, machine, view.machines.get(guest.name) ?? {});
+        const facts = vmFacts(guest, machine, view.machineFactsByVm.get(guest.name) ?? {});
         const canCheck = guest.kind !== 'memory' && dependencies.probe !== undefined;
         return withNeeds(
           { ...facts, ...(canCheck && { canCheck }) },
-          view.needs.get(guest.name),
+          view.needsByVm.get(guest.name),
           cpuFeatures,
         );
       }),
@@ -73,7 +76,7 @@ export function ownFacts(dependencies: OwnFactsDependencies, nowUs: number): Hos
   };
 }
 
-function roundTrips({ links }: NodeView): Readonly<Record<string, number>> {
+function minRttMsByPeer({ links }: NodeView): Readonly<Record<string, number>> {
   const pathFactsByPeer = [...links].map(([peer, bulk]) => [peer, bulk.pathFacts()] as const);
   const measured = pathFactsByPeer.filter(([, { streams }]) => streams > 0);
   return Object.fromEntries(measured.map(([peer, { rttMinUs }]) => [peer, rttMinUs / 1000]));
@@ -94,7 +97,7 @@ function vmFacts(
     held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}`,
     machine: {
       ...machineNeeds(description, host),
-      ...(isDomain && NEEDS_LIBVIRT),
+      ...(isDomain && LIBVIRT_MACHINE_PROPERTY),
     },
   };
 }
@@ -108,14 +111,14 @@ function vmFacts(
 export function withNeeds(
   vm: VmFacts,
   needs: GuestNeeds | undefined,
-  ownCpuFeatures: QemuOffer['cpuFeatures'],
+  ownCpuFeatures: QemuCapabilities['cpuFeatures'],
 ): VmFacts {
   const { cpu = null, blocker = null } = needs ?? {};
   const pinReason = vm.held ?? (blocker === null ? null : `QEMU cannot migrate the VM: ${blocker}`);
   const names = cpu && ownCpuFeatures[cpu.kind];
   if (cpu === null || !names?.length) return { ...vm, held: pinReason };
-  const featureSet = featureSets.get(names) ?? new Set(names);
-  featureSets.set(names, featureSet);
+  const featureSet = featureSetCache.get(names) ?? new Set(names);
+  featureSetCache.set(names, featureSet);
   return {
     ...vm,
     held: pinReason,

@@ -8,10 +8,10 @@ import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type { QemuProbe } from '../../ports/vmm/host.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
-import { exactTask } from '../../protocols/placement/exact/exact-task.ts';
+import { buildExactSolverTask } from '../../protocols/placement/exact/exact-task.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
-import type { Attempt, OrderInput } from '../../protocols/placement/plans/orders.ts';
-import { canCheck } from '../../protocols/placement/plans/plan-checks.ts';
+import type { MigrationAttempt, OrderInput } from '../../protocols/placement/plans/orders.ts';
+import { supportsDryRun } from '../../protocols/placement/plans/plan-checks.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import {
   type PlanOrder,
@@ -22,7 +22,7 @@ import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PeerEvent } from '../router.ts';
-import { CheckedPlans, type PlanCheckMessage } from './checked-plans.ts';
+import { PlanChecker, type PlanCheckMessage } from './checked-plans.ts';
 import type { Drains } from './drains.ts';
 import { HostTable } from './hosts.ts';
 import {
@@ -41,7 +41,7 @@ interface ProposeRequest {
 
 /** A plan whose migrations have not been checked yet. */
 interface DraftPlan {
-  readonly question: ProposeRequest;
+  readonly request: ProposeRequest;
   readonly cluster: Cluster;
   readonly planned: PlannedSteps;
 }
@@ -106,7 +106,7 @@ const TICK_US = 250_000;
  * How long planning waits for the other hosts to report their resources, before it proceeds without
  * them. It must be short enough that the reports which did arrive are still fresh.
  */
-const ANSWER_WITHIN_US = 4_000_000;
+const HOST_REPORT_TIMEOUT_US = 4_000_000;
 const MAILBOX_LIMIT = 1_024;
 
 export function placementActor(
@@ -124,7 +124,7 @@ export function placementActor(
 }
 
 interface WaitingRequest {
-  readonly question: PlacementRequest;
+  readonly request: PlacementRequest;
   readonly untilUs: number;
 }
 
@@ -132,14 +132,14 @@ class PlacementActor {
   readonly #options: PlacementOptions;
   readonly #hosts: HostTable;
   readonly #orderedMigrations: OrderedMigrations;
-  readonly #checks: CheckedPlans<ProposeRequest, PlacementActorMessage>;
+  readonly #planChecker: PlanChecker<ProposeRequest, PlacementActorMessage>;
   readonly #plans: PlanTable;
-  readonly #records: PlanRecords;
+  readonly #planRecords: PlanRecords;
   /** The requests that wait for the answers of hosts. */
-  #waiting: readonly WaitingRequest[] = [];
+  #waitingRequests: readonly WaitingRequest[] = [];
   #isTicking = false;
   /** The number of plans being written to disk. No plan starts a migration until this is 0. */
-  #storing = 0;
+  #pendingPlanWrites = 0;
   /**
    * Only one solver runs at a time, because it occupies a core. Plans requested meanwhile use the
    * heuristic search alone.
@@ -154,35 +154,35 @@ class PlacementActor {
    * The state of the query for this host's QEMU capabilities. The host reports nothing to planners
    * until it is answered, or the first plan would ignore machine types and CPU features.
    */
-  #probe: 'unasked' | 'asked' | 'answered' = 'unasked';
+  #qemuProbeState: 'unasked' | 'asked' | 'answered' = 'unasked';
   /** The peers whose request for this host's resources waits until QEMU has been queried. */
-  readonly #waitingPeers = new Set<string>();
+  readonly #peersAwaitingFacts = new Set<string>();
 
   constructor(options: PlacementOptions, context: Context) {
     const { peers, ownFacts, rules, drains } = options;
     this.#options = options;
     this.#hosts = new HostTable({
       peers,
-      own: ownFacts,
+      ownFacts: ownFacts,
       rules,
       drains,
-      isShuttingDown: (host) => options.view.recordOf(host)?.shutdown !== undefined,
+      isShuttingDown: (host) => options.view.hostRecordOf(host)?.shutdown !== undefined,
       ownerOf: (vm) => options.ownership.get(vm)?.owner ?? null,
       reputes: () => options.ownership.group().consensus?.reputes ?? [],
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });
     this.#orderedMigrations = new OrderedMigrations(options);
-    this.#checks = new CheckedPlans({
+    this.#planChecker = new PlanChecker({
       ...options,
       send: (peer, message) => this.#send(peer, message),
-      propose: (question, planned, now) => this.#propose(question, planned, now),
+      propose: (request, planned, now) => this.#propose(request, planned, now),
     });
     this.#plans = options.plans;
-    this.#records = new PlanRecords(options.storage);
+    this.#planRecords = new PlanRecords(options.storage);
     const read = context.completion<readonly StoredRecord[]>((outcome) => {
       return { type: 'plansRead', outcome };
     });
-    context.effect(() => this.#records.read(read));
+    context.effect(() => this.#planRecords.read(read));
     options.view.events$.subscribe((event) => {
       if (event.type === 'migration') options.history.add(event.status, context.nowUs());
     });
@@ -203,8 +203,8 @@ class PlacementActor {
       case 'propose':
       case 'survey':
       case 'run': {
-        const untilUs = context.nowUs() + ANSWER_WITHIN_US;
-        this.#waiting = [...this.#waiting, { question: event, untilUs }];
+        const untilUs = context.nowUs() + HOST_REPORT_TIMEOUT_US;
+        this.#waitingRequests = [...this.#waitingRequests, { request: event, untilUs }];
         this.#hosts.queryHosts();
         // Measure this host while the others answer, and not in the turn that makes the plan.
         if (event.type === 'propose') this.#options.ownFacts(context.nowUs());
@@ -216,10 +216,10 @@ class PlacementActor {
         return this.#check(event, context);
       case 'checksLate':
       case 'moveChecked':
-        return this.#checks.receive(event, context);
+        return this.#planChecker.receive(event, context);
       case 'planStored': {
         const { plan, outcome, done } = event;
-        this.#storing -= 1;
+        this.#pendingPlanWrites -= 1;
         if (!outcome.ok) this.#plans.stop(plan.id);
         context.effect(() => done(outcome.ok ? succeeded(plan) : outcome));
         return this.#tick(context);
@@ -230,14 +230,14 @@ class PlacementActor {
         return this.#store(this.#plans.cutover(event.planId), event.done, context);
       case 'plansRead': {
         const records = event.outcome.ok ? event.outcome.value : [];
-        for (const plan of this.#records.restore(records)) this.#plans.resume(plan);
+        for (const plan of this.#planRecords.restore(records)) this.#plans.resume(plan);
         return this.#keepTicking(context);
       }
       case 'probed':
-        this.#probe = 'answered';
-        for (const peer of this.#waitingPeers)
+        this.#qemuProbeState = 'answered';
+        for (const peer of this.#peersAwaitingFacts)
           this.#onMessage(peer, { type: 'hostQuery' }, context);
-        this.#waitingPeers.clear();
+        this.#peersAwaitingFacts.clear();
         return this.#answerWaiting(context);
       case 'beat':
         this.#isTicking = false;
@@ -248,7 +248,7 @@ class PlacementActor {
   #onMessage(peer: string, message: PlacementMessage, context: Context): void {
     switch (message.type) {
       case 'hostQuery': {
-        if (!this.#knowsHost(context)) return void this.#waitingPeers.add(peer);
+        if (!this.#knowsHost(context)) return void this.#peersAwaitingFacts.add(peer);
         const facts = this.#options.ownFacts(context.nowUs());
         return context.effect(() => this.#send(peer, { type: 'hostReply', facts }));
       }
@@ -260,20 +260,20 @@ class PlacementActor {
       case 'moveReport':
         return this.#onReport(peer, message, message.report, context);
       case 'checkOrder':
-        return this.#checks.onOrder(peer, message, context);
+        return this.#planChecker.onOrder(peer, message, context);
       case 'checkReport':
-        return this.#checks.onReport(peer, message, message.report, context);
+        return this.#planChecker.onReport(peer, message, message.report, context);
     }
   }
 
   /** Whether the capabilities of this host's QEMU are known. The first call starts the query. */
   #knowsHost(context: Context): boolean {
     const { probe } = this.#options;
-    if (probe === undefined || this.#probe === 'answered') return true;
-    if (this.#probe === 'asked') return false;
-    this.#probe = 'asked';
+    if (probe === undefined || this.#qemuProbeState === 'answered') return true;
+    if (this.#qemuProbeState === 'asked') return false;
+    this.#qemuProbeState = 'asked';
     const probed = context.completion<void>(() => ({ type: 'probed' }));
-    context.effect(() => probe.ask(probed));
+    context.effect(() => probe.queryCapabilities(probed));
     return false;
   }
 
@@ -281,14 +281,14 @@ class PlacementActor {
     this.#answerWaiting(context);
     const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
     this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
-    const mayOrder = this.#plans.isRunning && this.#hasReadLog && this.#storing === 0;
+    const mayOrder = this.#plans.isRunning && this.#hasReadLog && this.#pendingPlanWrites === 0;
     if (mayOrder && this.#knowsHost(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
       this.#plans.onWallClock(this.#options.wallMs());
       for (const order of this.#plans.onTick(context.nowUs(), cluster)) this.#order(order, context);
       this.#hosts.queryHosts();
     }
-    context.effect(() => this.#records.save(this.#plans.list()));
+    context.effect(() => this.#planRecords.save(this.#plans.list()));
     this.#keepTicking(context);
   }
 
@@ -297,62 +297,64 @@ class PlacementActor {
    * host sends nothing.
    */
   #keepTicking(context: Context): void {
-    if (this.#isTicking || (!this.#plans.isRunning && this.#waiting.length === 0)) return;
+    if (this.#isTicking || (!this.#plans.isRunning && this.#waitingRequests.length === 0)) return;
     this.#isTicking = true;
     context.setTimer('beat', context.nowUs() + TICK_US, { type: 'beat' });
   }
 
   #answerWaiting(context: Context): void {
-    if (this.#waiting.length === 0 || !this.#knowsHost(context)) return;
+    if (this.#waitingRequests.length === 0 || !this.#knowsHost(context)) return;
     const nowUs = context.nowUs();
     const isReady = ({ untilUs }: WaitingRequest): boolean =>
-      this.#hosts.isComplete() || untilUs <= nowUs;
-    const ready = this.#waiting.filter(isReady);
-    this.#waiting = this.#waiting.filter((each) => !isReady(each));
+      this.#hosts.haveAllAnswered() || untilUs <= nowUs;
+    const ready = this.#waitingRequests.filter(isReady);
+    this.#waitingRequests = this.#waitingRequests.filter((each) => !isReady(each));
     for (const waiting of ready) this.#answer(waiting, context);
   }
 
-  #answer({ question, untilUs }: WaitingRequest, context: Context): void {
+  #answer({ request, untilUs }: WaitingRequest, context: Context): void {
     const nowUs = context.nowUs();
     // A report from before the question may lack a VM, which an evacuation would leave in silence.
-    const askedUs = untilUs - ANSWER_WITHIN_US;
-    if (question.type === 'propose')
-      return this.#plan(question, this.#hosts.cluster(nowUs, askedUs), context);
+    const queriedAtUs = untilUs - HOST_REPORT_TIMEOUT_US;
+    if (request.type === 'propose')
+      return this.#plan(request, this.#hosts.cluster(nowUs, queriedAtUs), context);
     const cluster = this.#hosts.cluster(nowUs);
-    if (question.type === 'survey') return context.effect(() => question.done(succeeded(cluster)));
-    const { planId, operator, done } = question;
+    if (request.type === 'survey') return context.effect(() => request.done(succeeded(cluster)));
+    const { planId, operator, done } = request;
     this.#store(this.#plans.run(planId, operator, cluster, nowUs), done, context);
   }
 
   #store(changed: Outcome<Plan>, done: Completion<Plan>, context: Context): void {
     if (!changed.ok) return context.effect(() => done(changed));
     const plan = changed.value;
-    this.#storing += 1;
+    this.#pendingPlanWrites += 1;
     const stored = context.completion<void>((outcome) => {
       return { type: 'planStored', plan, outcome, done };
     });
-    context.effect(() => this.#records.put(plan, stored));
+    context.effect(() => this.#planRecords.put(plan, stored));
   }
 
-  #plan(question: ProposeRequest, cluster: Cluster, context: Context): void {
-    const { goal, done } = question;
+  #plan(request: ProposeRequest, cluster: Cluster, context: Context): void {
+    const { goal, done } = request;
     const { solver } = this.#options;
-    const searched = searchPlan(goal, cluster);
-    if (!searched.ok) return context.effect(() => done(searched));
-    const task = solver && !this.#isSolving && exactTask(goal, cluster, searched.value);
-    if (!task) return this.#check({ question, cluster, planned: searched.value }, context);
+    const heuristicPlan = searchPlan(goal, cluster);
+    if (!heuristicPlan.ok) return context.effect(() => done(heuristicPlan));
+    const task =
+      solver && !this.#isSolving && buildExactSolverTask(goal, cluster, heuristicPlan.value);
+    if (!task) return this.#check({ request, cluster, planned: heuristicPlan.value }, context);
     this.#isSolving = true;
     const solved = context.completion<Solution | null>((outcome) => {
-      const planned = outcome.ok && outcome.value ? task.toPlan(outcome.value) : searched.value;
-      return { type: 'solved', question, cluster, planned };
+      const planned =
+        outcome.ok && outcome.value ? task.toPlan(outcome.value) : heuristicPlan.value;
+      return { type: 'solved', request, cluster, planned };
     });
     context.effect(() => solver(task.model, solved));
   }
 
-  #check({ question, cluster, planned }: DraftPlan, context: Context): void {
-    const needsChecks = planned.steps.some((step) => canCheck(cluster, step));
-    if (needsChecks) this.#checks.begin(question, cluster, planned, context);
-    else this.#propose(question, planned, context);
+  #check({ request, cluster, planned }: DraftPlan, context: Context): void {
+    const needsChecks = planned.steps.some((step) => supportsDryRun(cluster, step));
+    if (needsChecks) this.#planChecker.begin(request, cluster, planned, context);
+    else this.#propose(request, planned, context);
   }
 
   #propose({ goal, done }: ProposeRequest, planned: PlannedSteps, context: Context): void {
@@ -381,7 +383,7 @@ class PlacementActor {
 
   #onReport(
     source: string,
-    attempt: Attempt,
+    attempt: MigrationAttempt,
     report: PlannedMigrationReport,
     context: Context,
   ): void {

@@ -8,7 +8,7 @@ import type { Completion } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { planSchema } from './schemas.ts';
 
-const PREFIX = 'plans/';
+const PLAN_KEY_PREFIX = 'plans/';
 /**
  * A VM that a plan cannot move has a reason for every host that refuses it. Only this many reasons
  * are stored, to keep the record small.
@@ -19,14 +19,14 @@ const STORED_WARNINGS_MAX = 2;
 
 export class PlanRecords {
   readonly #storage: Storage;
-  readonly #saved = new Map<string, Plan>();
+  readonly #savedPlanById = new Map<string, Plan>();
 
   constructor(storage: Storage) {
     this.#storage = storage;
   }
 
   put(plan: Plan, done: Completion<void>): void {
-    this.#saved.set(plan.id, plan);
+    this.#savedPlanById.set(plan.id, plan);
     const stays = plan.stays.map((stay) => {
       return { ...stay, refusals: stay.refusals.slice(0, STORED_REFUSALS_MAX) };
     });
@@ -35,10 +35,11 @@ export class PlanRecords {
       warnings: migration.warnings?.slice(0, STORED_WARNINGS_MAX),
     }));
     const value = new TextEncoder().encode(JSON.stringify({ ...plan, moves: migrations, stays }));
-    this.#storage.put(`${PREFIX}${plan.id}`, value, (outcome) => {
-      // `save` skips a plan that is the same object as in `#saved`. After a failed write, put a
+    this.#storage.put(`${PLAN_KEY_PREFIX}${plan.id}`, value, (outcome) => {
+      // `save` skips a plan that is the same object as in `#savedPlanById`. After a failed write, put a
       // copy there, so that the next `save` writes the plan again.
-      if (!outcome.ok && this.#saved.get(plan.id) === plan) this.#saved.set(plan.id, { ...plan });
+      if (!outcome.ok && this.#savedPlanById.get(plan.id) === plan)
+        this.#savedPlanById.set(plan.id, { ...plan });
       done(outcome);
     });
   }
@@ -48,16 +49,17 @@ export class PlanRecords {
    * plan that resumes from an older record asks the source hosts for the state of its migrations.
    */
   save(plans: readonly Plan[]): void {
-    for (const plan of plans) if (this.#saved.get(plan.id) !== plan) this.put(plan, () => {});
-    for (const id of this.#saved.keys()) {
+    for (const plan of plans)
+      if (this.#savedPlanById.get(plan.id) !== plan) this.put(plan, () => {});
+    for (const id of this.#savedPlanById.keys()) {
       if (plans.some((plan) => plan.id === id)) continue;
-      this.#saved.delete(id);
-      this.#storage.remove(`${PREFIX}${id}`, () => {});
+      this.#savedPlanById.delete(id);
+      this.#storage.remove(`${PLAN_KEY_PREFIX}${id}`, () => {});
     }
   }
 
   read(done: Completion<readonly StoredRecord[]>): void {
-    this.#storage.list(PREFIX, done);
+    this.#storage.list(PLAN_KEY_PREFIX, done);
   }
 
   /** Decodes the plans from the records that `read` returned, and skips damaged records. */
@@ -65,7 +67,7 @@ export class PlanRecords {
     const plans = records.flatMap(({ value }) => {
       return planSchema.safeParse(readJson(new TextDecoder().decode(value))).data ?? [];
     });
-    for (const plan of plans) this.#saved.set(plan.id, plan);
+    for (const plan of plans) this.#savedPlanById.set(plan.id, plan);
     return plans;
   }
 }

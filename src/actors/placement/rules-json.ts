@@ -7,7 +7,7 @@ import { validate } from '../schemas.ts';
 
 const identifierSchema = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-"');
 
-const schema: z.ZodType<VmRules> = z.strictObject({
+const vmRulesSchema: z.ZodType<VmRules> = z.strictObject({
   requires: z.record(identifierSchema, z.array(identifierSchema).min(1).max(20)),
   near: z.record(identifierSchema, z.number().positive().max(60_000)),
   ties: z
@@ -25,12 +25,20 @@ const schema: z.ZodType<VmRules> = z.strictObject({
   priority: z.enum(['urgent', 'normal', 'background']).default('normal'),
 });
 
-export const RULES: DocumentKind<VmRules> = { prefix: 'rules/', schema };
+export const RULES_DOCUMENT_KIND: DocumentKind<VmRules> = {
+  prefix: 'rules/',
+  schema: vmRulesSchema,
+};
 
-const JSON_MAX = 10_000;
+const RULES_JSON_LENGTH_MAX = 10_000;
 
 /** Parses a VM's placement rules. Throws `ERR_DWCP_USAGE`, naming what is wrong. */
 export function parseRules(json: string): VmRules {
   const hint = 'See the available rules with: dwcp vm set --help';
-  return validate(schema, json.length > JSON_MAX ? null : readJson(json), 'rules of a VM', hint);
+  return validate(
+    vmRulesSchema,
+    json.length > RULES_JSON_LENGTH_MAX ? null : readJson(json),
+    'rules of a VM',
+    hint,
+  );
 }

@@ -9,17 +9,17 @@ import {
   type PlacementProblem,
   type Plan,
   type PlanGoal,
-  RATE_BASES,
+  RATE_ESTIMATE_SOURCES,
 } from '../../ports/placement.ts';
 import type { HostFacts, MigrationFacts } from '../../protocols/placement/cluster.ts';
 import { amount, name, text } from '../schemas.ts';
 import { cpuFromWire } from './cpu-bits.ts';
 
-const LIST_MAX = 10_000;
+const LIST_LENGTH_MAX = 10_000;
 
 /** Protobuf decodes a missing string as empty; convert that to null. */
 const textOrNull = text.nullish().transform((input) => input || null);
-const listOf = <T extends z.ZodType>(entry: T) => z.array(entry).max(LIST_MAX);
+const listOf = <T extends z.ZodType>(entry: T) => z.array(entry).max(LIST_LENGTH_MAX);
 const orNull = <T extends z.ZodType>(value: T) =>
   value.nullish().transform((input) => input ?? null);
 
@@ -48,8 +48,8 @@ const routeFields = {
   state: z.enum(PLANNED_MIGRATION_STATES),
 };
 
-const estimate = z.object({
-  basis: z.enum(RATE_BASES),
+const estimateSchema = z.object({
+  basis: z.enum(RATE_ESTIMATE_SOURCES),
   startMs: orNull(amount),
   endMs: orNull(amount),
   latestEndMs: orNull(amount),
@@ -72,7 +72,7 @@ export const planSchema: z.ZodType<Plan> = z.object({
     z.object({
       ...routeFields,
       problem: orNull(problemSchema),
-      estimate: estimate.optional(),
+      estimate: estimateSchema.optional(),
       retries: amount.optional(),
       warnings: z.array(z.string()).optional(),
     }),
@@ -82,7 +82,7 @@ export const planSchema: z.ZodType<Plan> = z.object({
   stays: listOf(z.object({ vm: name, refusals: z.array(refusal), conflict: listOf(name) })),
 });
 
-const clusterMigration = z.object({
+const clusterMigrationObject = z.object({
   ...routeFields,
   migrationId: textOrNull,
   planId: textOrNull,
@@ -90,9 +90,9 @@ const clusterMigration = z.object({
   ageMs: amount,
 });
 
-export const clusterMigrationSchema: z.ZodType<GroupMove> = clusterMigration;
+export const clusterMigrationSchema: z.ZodType<GroupMove> = clusterMigrationObject;
 
-const migrationFacts: z.ZodType<MigrationFacts> = clusterMigration.extend({
+const migrationFactsSchema: z.ZodType<MigrationFacts> = clusterMigrationObject.extend({
   profile: orNull(
     z.object({
       filledBytes: amount,
@@ -104,7 +104,7 @@ const migrationFacts: z.ZodType<MigrationFacts> = clusterMigration.extend({
   ),
 });
 
-const vmFacts = z.object({
+const vmFactsSchema = z.object({
   name,
   memoryBytes: amount,
   cpus: amount,
@@ -117,41 +117,43 @@ const vmFacts = z.object({
   cpuFeatureBits: z.instanceof(Uint8Array).catch(new Uint8Array()),
 });
 
-const linkRate = z.object({
+const linkRateSchema = z.object({
   peer: name,
   bytesPerSec: amount.positive(),
   lowBytesPerSec: amount.positive(),
-  basis: z.enum(RATE_BASES),
+  basis: z.enum(RATE_ESTIMATE_SOURCES),
 });
 
-const wordLists = z.record(
+const stringListsSchema = z.record(
   text,
   z.object({ words: listOf(text) }).transform(({ words }) => words),
 );
 
-const hostReply = z.object({
+const wireHostReplySchema = z.object({
   memoryBytes: amount,
   cpus: amount,
   uplinkBytesPerSec: amount,
   reserve: z.boolean(),
   movesMax: amount,
-  vms: listOf(vmFacts),
+  vms: listOf(vmFactsSchema),
   labels: z.record(text, text),
   roundTripsMs: z.record(text, amount),
-  machine: wordLists,
-  cpuFeatures: wordLists,
+  machine: stringListsSchema,
+  cpuFeatures: stringListsSchema,
   plans: listOf(z.object({ id: name, leaving: listOf(name), into: listOf(name) })),
-  links: listOf(linkRate),
-  moves: listOf(migrationFacts),
+  links: listOf(linkRateSchema),
+  moves: listOf(migrationFactsSchema),
   heldCopies: z.record(text, amount),
   canHold: z.boolean(),
 });
 
-export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = hostReply.transform((host) => ({
-  ...host,
-  vms: host.vms.map(({ cpuKind, cpuFeatureBits, canCheck, ...vm }) => ({
-    ...vm,
-    ...(canCheck && { canCheck }),
-    ...cpuFromWire({ cpuKind, cpuFeatureBits }, host.cpuFeatures),
-  })),
-}));
+export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = wireHostReplySchema.transform(
+  (host) => ({
+    ...host,
+    vms: host.vms.map(({ cpuKind, cpuFeatureBits, canCheck, ...vm }) => ({
+      ...vm,
+      ...(canCheck && { canCheck }),
+      ...cpuFromWire({ cpuKind, cpuFeatureBits }, host.cpuFeatures),
+    })),
+  }),
+);

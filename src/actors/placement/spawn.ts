@@ -1,17 +1,17 @@
 /** Spawns the placement actor and connects it to the rest of the node. */
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
-import { NO_LIMITS, type VmRules } from '../../ports/placement.ts';
+import { NO_HOST_LIMITS, type VmRules } from '../../ports/placement.ts';
 import { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
-import { capacityGauge } from './capacity-gauge.ts';
+import { cachedCapacityReader } from './capacity-gauge.ts';
 import { Drains } from './drains.ts';
 import { LinkRates } from './link-rates.ts';
 import { MigrationHistory } from './migration-history.ts';
 import { type HostCapacity, type OwnFactsDependencies, ownFacts } from './own-facts.ts';
 import { type PlacementActorMessage, type PlacementOptions, placementActor } from './placement.ts';
-import { RULES } from './rules-json.ts';
+import { RULES_DOCUMENT_KIND } from './rules-json.ts';
 
 export interface PlacementDependencies
   extends Pick<OwnFactsDependencies, 'self' | 'labels'>,
@@ -40,7 +40,7 @@ export interface SpawnedPlacement {
   readonly rates: LinkRates;
 }
 
-const PREFIX = 'placement';
+const PLACEMENT_ROUTE_PREFIX = 'placement';
 
 export function spawnPlacement(
   host: ActorHost,
@@ -49,16 +49,25 @@ export function spawnPlacement(
   const { peers, links, router, options } = dependencies;
   const { migrationBandwidth = 0 } = options;
   const plans = new PlanTable();
-  const rules = new Shelf(dependencies, RULES);
+  const rules = new Shelf(dependencies, RULES_DOCUMENT_KIND);
   const drains = new Drains(dependencies);
   dependencies.view.isDrained = (name) => drains.has(name);
   const history = new MigrationHistory();
   const rates = new LinkRates(dependencies.view, history, migrationBandwidth);
-  const limits = { ...NO_LIMITS, ...options.placement };
+  const limits = { ...NO_HOST_LIMITS, ...options.placement };
   const migrationsMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
-  const gauge = capacityGauge(dependencies.view, dependencies.capacity);
+  const gauge = cachedCapacityReader(dependencies.view, dependencies.capacity);
   const { probe } = dependencies.capacity();
-  const own = { ...dependencies, limits, migrationsMax, plans, history, rates, gauge, probe };
+  const ownFactsDependencies = {
+    ...dependencies,
+    limits,
+    migrationsMax,
+    plans,
+    history,
+    rates,
+    readCapacity: gauge,
+    probe,
+  };
   // The configuration may still list a host that was removed or replaced.
   const isMember = (id: string): boolean =>
     dependencies.applied.machine.hosts.has(id) || dependencies.view.links.has(id);
@@ -72,10 +81,11 @@ export function spawnPlacement(
       history,
       migrationBandwidth,
       peers: () => peers.list().flatMap(({ id }) => (isMember(id) ? id : [])),
-      ownFacts: (nowUs) => ownFacts(own, nowUs),
-      send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
+      ownFacts: (nowUs) => ownFacts(ownFactsDependencies, nowUs),
+      send: (peer, body) =>
+        links.send(peer, { from: PLACEMENT_ROUTE_PREFIX, to: PLACEMENT_ROUTE_PREFIX, body }),
     }),
   );
-  router.register(PREFIX, actor, 'lose');
+  router.register(PLACEMENT_ROUTE_PREFIX, actor, 'lose');
   return { actor, plans, rules, drains, history, rates };
 }

@@ -2,9 +2,9 @@
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
-import { readWarnings } from '../../protocols/migration/warnings.ts';
+import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
-import type { Attempt, OrderedMigration } from '../../protocols/placement/plans/orders.ts';
+import type { MigrationAttempt, OrderedMigration } from '../../protocols/placement/plans/orders.ts';
 import type { CheckReport } from '../../protocols/placement/plans/plan-checks.ts';
 import { HOLD_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
@@ -16,7 +16,7 @@ export type PlacementMessage =
   | { readonly type: 'hostQuery' }
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
   | ({ readonly type: 'moveOrder' } & OrderedMigration)
-  | ({ readonly type: 'moveReport'; readonly report: PlannedMigrationReport } & Attempt)
+  | ({ readonly type: 'moveReport'; readonly report: PlannedMigrationReport } & MigrationAttempt)
   | ({ readonly type: 'checkOrder' } & CheckOrder)
   | ({ readonly type: 'checkReport'; readonly report: CheckReport } & CheckOrder);
 
@@ -33,9 +33,9 @@ const orderSchema = attemptSchema.extend({
   maxBandwidth: amount,
   isWithdrawn: z.boolean(),
 });
-const checkSchema = z.object({ id: name, vm: name, to: name });
+const checkOrderSchema = z.object({ id: name, vm: name, to: name });
 const passedCheckSchema = z.object({ diskBytes: amount, neededBytes: amount, roomBytes: amount });
-const stateSchema = z.enum(['moving', 'moved', 'busy']);
+const migrationStateSchema = z.enum(['moving', 'moved', 'busy']);
 
 export function encodePlacement(message: PlacementMessage): Uint8Array {
   return dwcp.PlacementMessage.encode(toWire(message)).finish();
@@ -55,7 +55,7 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
     case 'hostQuery':
       return { hostQuery: {} };
     case 'hostReply':
-      return { hostReply: replyToWire(message.facts) };
+      return { hostReply: hostReplyToWire(message.facts) };
     case 'moveOrder':
       return {
         moveOrder: { ...message, hold: message.hold ?? null, disks: message.disks ?? null },
@@ -63,7 +63,7 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
     case 'checkOrder':
       return { checkOrder: { ...message, disks: message.disks ?? null } };
     case 'checkReport':
-      return { checkReport: { ...message, ...checkToWire(message.report) } };
+      return { checkReport: { ...message, ...checkReportToWire(message.report) } };
     case 'moveReport': {
       const { report } = message;
       const {
@@ -79,18 +79,18 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
   }
 }
 
-function checkToWire(report: CheckReport): dwcp.CheckReport.$Properties {
+function checkReportToWire(report: CheckReport): dwcp.CheckReport.$Properties {
   if (report.type === 'passed')
     return { diskBytes: report.diskBytes, ...report.space, warnings: [...(report.warnings ?? [])] };
   const { code, message, hint } = report.problem;
   return { errorCode: code, errorMessage: message, errorHint: hint };
 }
 
-function checkFromWire(wire: dwcp.CheckReport.$Properties): CheckReport {
+function checkReportFromWire(wire: dwcp.CheckReport.$Properties): CheckReport {
   const { errorCode: code, errorMessage: message, errorHint: hint } = wire;
   if (code) return { type: 'refused', problem: problemSchema.parse({ code, message, hint }) };
   const { diskBytes, ...space } = passedCheckSchema.parse(wire);
-  const { warnings } = readWarnings({ warnings: wire.warnings });
+  const { warnings } = sanitizeWarnings({ warnings: wire.warnings });
   return { type: 'passed', diskBytes, space, ...(warnings.length > 0 && { warnings }) };
 }
 
@@ -98,20 +98,20 @@ function disksFromWire(disks: string | null | undefined): Pick<OrderedMigration,
   return disks ? { disks: z.enum(DISK_POLICIES).parse(disks) } : {};
 }
 
-function replyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties {
+function hostReplyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties {
   const { vms, links, moves: migrations, machine, plans, cpuFeatures = {} } = facts;
   return {
     ...facts,
     vms: vms.map((vm) => ({ ...vm, ...cpuToWire(vm.cpu, cpuFeatures) })),
     links: [...links],
     moves: [...migrations],
-    machine: wordsToWire(machine),
-    cpuFeatures: wordsToWire(cpuFeatures),
+    machine: stringListsToWire(machine),
+    cpuFeatures: stringListsToWire(cpuFeatures),
     plans: plans.map(({ id, leaving, into }) => ({ id, leaving: [...leaving], into: [...into] })),
   };
 }
 
-function wordsToWire(lists: HostFacts['machine']): Record<string, { words: string[] }> {
+function stringListsToWire(lists: HostFacts['machine']): Record<string, { words: string[] }> {
   return Object.fromEntries(
     Object.entries(lists).map(([what, words]) => [what, { words: [...words] }]),
   );
@@ -122,14 +122,14 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   if (checkOrder)
     return {
       type: 'checkOrder',
-      ...checkSchema.parse(checkOrder),
+      ...checkOrderSchema.parse(checkOrder),
       ...disksFromWire(checkOrder.disks),
     };
   if (checkReport)
     return {
       type: 'checkReport',
-      ...checkSchema.parse(checkReport),
-      report: checkFromWire(checkReport),
+      ...checkOrderSchema.parse(checkReport),
+      report: checkReportFromWire(checkReport),
     };
   if (hostQuery) return { type: 'hostQuery' };
   if (hostReply) return { type: 'hostReply', facts: hostReplySchema.parse(hostReply) };
@@ -147,14 +147,14 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   const report: PlannedMigrationReport =
     state === 'failed' || (state === 'moved' && code)
       ? { type: state, problem: problemSchema.parse({ code, message, hint }) }
-      : { type: stateSchema.parse(state) };
+      : { type: migrationStateSchema.parse(state) };
   const downtimeMs = amount.nullable().parse(moveReport.downtimeMs ?? null);
   const hold = moveReport.isHolding && report.type === 'moving' && { hold: { downtimeMs } };
-  const { warnings } = readWarnings({ warnings: moveReport.warnings });
-  const warned = report.type === 'moved' && warnings.length > 0 && { warnings };
+  const { warnings } = sanitizeWarnings({ warnings: moveReport.warnings });
+  const warningFields = report.type === 'moved' && warnings.length > 0 && { warnings };
   return {
     type: 'moveReport',
-    report: { ...report, ...hold, ...warned },
+    report: { ...report, ...hold, ...warningFields },
     ...attemptSchema.parse(moveReport),
   };
 }

@@ -9,26 +9,26 @@ import { assert } from '../../util/assert.ts';
 import { encodeProposals, isForwardRejection, type RejectedProposal } from './wire.ts';
 
 /** A batch of this size is proposed at once, without waiting for more commands. */
-const FULL_BYTES = 4 << 20;
+const FULL_BATCH_BYTES = 4 << 20;
 
-export class ReplicaBatch {
+export class ProposalBatch {
   #commands: Command[] = [];
-  #origins: number[] = [];
+  #originReplicaIds: number[] = [];
   #bytes = 0;
   #answeredCount = 0;
-  #rejected = new Map<number, RejectedProposal[]>();
+  #rejectedByOrigin = new Map<number, RejectedProposal[]>();
 
   get count(): number {
     return this.#commands.length;
   }
 
   get isFull(): boolean {
-    return this.#bytes >= FULL_BYTES;
+    return this.#bytes >= FULL_BATCH_BYTES;
   }
 
   add(origin: number, command: Command): void {
     this.#commands.push(command);
-    this.#origins.push(origin);
+    this.#originReplicaIds.push(origin);
     this.#bytes += command.data.length;
   }
 
@@ -45,14 +45,14 @@ export class ReplicaBatch {
     const origin = this.#next(requestId);
     assert(isForwardRejection(code), `${code} is a valid rejection of a proposal`);
     const rejected = { requestId, code };
-    const list = this.#rejected.get(origin);
-    if (list === undefined) this.#rejected.set(origin, [rejected]);
+    const list = this.#rejectedByOrigin.get(origin);
+    if (list === undefined) this.#rejectedByOrigin.set(origin, [rejected]);
     else list.push(rejected);
   }
 
   #next(requestId: number): number {
     const at = this.#answeredCount;
-    const origin = this.#origins[at];
+    const origin = this.#originReplicaIds[at];
     assert(
       origin !== undefined && this.#commands[at]?.requestId === requestId,
       `the core answers command ${requestId} in order`,
@@ -68,11 +68,11 @@ export class ReplicaBatch {
   end(): ReadonlyMap<number, readonly RejectedProposal[]> {
     assert(this.#answeredCount === this.#commands.length, 'the core answers every command');
     this.#commands = [];
-    this.#origins = [];
+    this.#originReplicaIds = [];
     this.#bytes = 0;
     this.#answeredCount = 0;
-    const rejected = this.#rejected;
-    if (rejected.size > 0) this.#rejected = new Map();
+    const rejected = this.#rejectedByOrigin;
+    if (rejected.size > 0) this.#rejectedByOrigin = new Map();
     return rejected;
   }
 }

@@ -24,7 +24,7 @@ export interface CourierOptions extends Pick<ReplicaOptions, 'group' | 'send' | 
    * Whether the replicated log lists `peer`. Snapshots are accepted by bulk transfer only from such
    * hosts.
    */
-  readonly isKnown: (peer: string) => boolean;
+  readonly isClusterMember: (peer: string) => boolean;
 }
 
 interface SnapshotTransfer {
@@ -37,7 +37,7 @@ interface SnapshotTransfer {
  * transfer would save no round trips.
  */
 const INLINE_SNAPSHOT_BYTES_MAX = 256 << 10;
-const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
+const BULK_SNAPSHOT_BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
 export class SnapshotCourier implements ActorRef<ReplicaMessage> {
   readonly path = '/courier';
@@ -48,8 +48,8 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
    * The followers that said they can receive a snapshot by bulk transfer. The value is the latest
    * such transfer to that follower, or null if there was none.
    */
-  readonly #deliveries = new Map<string, SnapshotTransfer | null>();
-  #collection: SnapshotTransfer | null = null;
+  readonly #outgoingTransferByPeer = new Map<string, SnapshotTransfer | null>();
+  #incomingTransfer: SnapshotTransfer | null = null;
 
   constructor(
     options: CourierOptions,
@@ -63,31 +63,32 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     if (message.type !== 'envelope') return this.#replica.tell(message);
     const { peer, envelope } = message;
     const { snapshotReply, snapshotChunk } = envelope.raftMessage ?? {};
-    if (snapshotReply?.takesBulk) this.#deliveries.set(peer, this.#deliveries.get(peer) ?? null);
-    else if (snapshotReply) this.#deliveries.delete(peer);
+    if (snapshotReply?.takesBulk)
+      this.#outgoingTransferByPeer.set(peer, this.#outgoingTransferByPeer.get(peer) ?? null);
+    else if (snapshotReply) this.#outgoingTransferByPeer.delete(peer);
     if (!snapshotChunk?.isDelivered) return this.#replica.tell(message);
-    if (this.#options.isKnown(peer))
+    if (this.#options.isClusterMember(peer))
       this.#collect(peer, envelope, snapshotChunk.snapshot?.digest ?? '');
     return 'accepted';
   }
 
   #send(peer: string, envelope: dwcp.IEnvelope): void {
-    const { send, isKnown } = this.#options;
+    const { send, isClusterMember } = this.#options;
     const { snapshotReply, snapshotChunk } = envelope.raftMessage ?? {};
     if (snapshotReply) {
-      const last = this.#collection;
+      const last = this.#incomingTransfer;
       const wasTried = last?.digest === snapshotReply.digest && last?.phase !== 'underWay';
-      if (!wasTried && isKnown(peer)) snapshotReply.takesBulk = true;
+      if (!wasTried && isClusterMember(peer)) snapshotReply.takesBulk = true;
     }
     const chunk =
-      snapshotChunk?.offset === 0 && this.#deliveries.has(peer)
+      snapshotChunk?.offset === 0 && this.#outgoingTransferByPeer.has(peer)
         ? this.#decodeLargeSnapshotChunk(envelope)
         : null;
     if (chunk === null) return send(peer, envelope);
-    const delivery = this.#deliveries.get(peer);
+    const delivery = this.#outgoingTransferByPeer.get(peer);
     if (delivery?.digest !== chunk.snapshot.digest) this.#deliver(peer, envelope, chunk);
     else if (delivery.phase === 'failed') send(peer, envelope);
-    else if (delivery.phase === 'done') send(peer, withData(envelope, null));
+    else if (delivery.phase === 'done') send(peer, withChunkData(envelope, null));
   }
 
   #decodeLargeSnapshotChunk(envelope: dwcp.IEnvelope): SnapshotChunk | null {
@@ -100,17 +101,19 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     const message = decoded.ok && decoded.value?.type === 'message' ? decoded.value.message : null;
     if (message?.type !== 'snapshotChunk') return null;
     const { sizeBytes } = message.snapshot;
-    return sizeBytes > INLINE_SNAPSHOT_BYTES_MAX && sizeBytes <= BYTES_MAX ? message : null;
+    return sizeBytes > INLINE_SNAPSHOT_BYTES_MAX && sizeBytes <= BULK_SNAPSHOT_BYTES_MAX
+      ? message
+      : null;
   }
 
   #deliver(peer: string, envelope: dwcp.IEnvelope, { snapshot }: SnapshotChunk): void {
     const { log, carrier, send } = this.#options;
     const delivery: SnapshotTransfer = { digest: snapshot.digest, phase: 'underWay' };
-    this.#deliveries.set(peer, delivery);
+    this.#outgoingTransferByPeer.set(peer, delivery);
     const ended: Completion<void> = (outcome) => {
       if (!outcome.ok) return this.#fail(peer, delivery, outcome.error);
       delivery.phase = 'done';
-      send(peer, withData(envelope, null));
+      send(peer, withChunkData(envelope, null));
     };
     log.readSnapshot(snapshot, 0, snapshot.sizeBytes, (read) => {
       if (read.ok) carrier.deliver(peer, transferNameFor(envelope), read.value, ended);
@@ -123,18 +126,23 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
    * Raft core then verifies its digest, as for any other snapshot.
    */
   #collect(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
-    if (this.#collection?.digest === digest || this.#collection?.phase === 'underWay') return;
-    const collection: SnapshotTransfer = { digest, phase: 'underWay' };
-    this.#collection = collection;
+    if (this.#incomingTransfer?.digest === digest || this.#incomingTransfer?.phase === 'underWay')
+      return;
+    const incomingTransfer: SnapshotTransfer = { digest, phase: 'underWay' };
+    this.#incomingTransfer = incomingTransfer;
     this.#options.carrier.collect(peer, transferNameFor(envelope), (outcome) => {
-      if (!outcome.ok) return this.#fail(peer, collection, outcome.error);
-      collection.phase = 'done';
+      if (!outcome.ok) return this.#fail(peer, incomingTransfer, outcome.error);
+      incomingTransfer.phase = 'done';
       if (outcome.value === null) return;
       this.#options.report?.(
         { peer, sizeBytes: outcome.value.length },
         'received a snapshot by bulk transfer',
       );
-      this.#replica.tell({ type: 'envelope', peer, envelope: withData(envelope, outcome.value) });
+      this.#replica.tell({
+        type: 'envelope',
+        peer,
+        envelope: withChunkData(envelope, outcome.value),
+      });
     });
   }
 
@@ -155,7 +163,7 @@ function transferNameFor({ raftMessage }: dwcp.IEnvelope): string {
  * Copies a Raft snapshot chunk message with other `data`. Null marks the snapshot as already
  * delivered over the bulk data connections.
  */
-function withData(envelope: dwcp.IEnvelope, data: Uint8Array | null): dwcp.IEnvelope {
+function withChunkData(envelope: dwcp.IEnvelope, data: Uint8Array | null): dwcp.IEnvelope {
   const { raftMessage } = envelope;
   const snapshotChunk = { ...raftMessage?.snapshotChunk, data, isDelivered: data === null };
   return { ...envelope, raftMessage: { ...raftMessage, snapshotChunk } };

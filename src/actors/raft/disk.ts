@@ -16,7 +16,7 @@ export class ReplicaDisk {
    */
   #waitingSends: Send[] = [];
   #requestedWrites = 0;
-  #completed = 0;
+  #completedWrites = 0;
   #requestedToken = 0;
   #durableToken = 0;
 
@@ -43,8 +43,8 @@ export class ReplicaDisk {
    * the Raft core identifies the write, or null if it has none.
    */
   completed(write: RaftWrite, ordinal: number): number | null {
-    assert(ordinal === this.#completed + 1, `write ${ordinal} completes in order`);
-    this.#completed = ordinal;
+    assert(ordinal === this.#completedWrites + 1, `write ${ordinal} completes in order`);
+    this.#completedWrites = ordinal;
     if (!('token' in write)) return null;
     this.#durableToken = write.token;
     this.#release();

@@ -10,11 +10,11 @@ import type { Configuration, Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
 import type { AppliedHooks } from '../consensus/applied-log.ts';
 import {
+  consensusGroupNameOf,
   type Engine,
   type EngineDependencies,
   type EngineWiring,
   type EraMembership,
-  groupOf,
   type OpenedEngine,
 } from '../consensus/engine.ts';
 import {
@@ -25,7 +25,7 @@ import {
 import type { ActorRef } from '../host/system.ts';
 import { SnapshotCourier } from './courier.ts';
 import { followerActor } from './following/follower.ts';
-import { Member } from './following/member.ts';
+import { ReplicaRouter } from './following/member.ts';
 import type { ReplicaMessage } from './messages.ts';
 import { timingFor } from './options.ts';
 import { spawnReplica } from './replica.ts';
@@ -37,55 +37,70 @@ export interface RaftDependencies extends EngineDependencies {
 
 type RaftOptions = RaftDependencies & EraMembership & EngineWiring;
 
-export const raftEngine: Engine<RaftDependencies> = (dependencies, place, done) => {
-  const { initialVoters, first, namesake, replicaIdentity } = place;
+export const raftEngine: Engine<RaftDependencies> = (dependencies, eraMembership, done) => {
+  const {
+    initialVoters,
+    initialState: first,
+    namesakeReplicaNumber,
+    replicaIdentity,
+  } = eraMembership;
   const voters = first.hosts.list().filter((host) => host.seat === 'voter');
-  const own =
+  const ownHostEntry =
     replicaIdentity ??
-    voters.find(({ host, number }) => host === dependencies.host && number !== namesake);
-  if (own === undefined) return done(succeeded(followerEngine(dependencies, place, null)));
-  const identity = { group: groupOf(initialVoters, dependencies.digest), replica: own.number };
+    voters.find(
+      ({ host, number }) => host === dependencies.host && number !== namesakeReplicaNumber,
+    );
+  if (ownHostEntry === undefined)
+    return done(succeeded(followerEngine(dependencies, eraMembership, null)));
+  const identity = {
+    group: consensusGroupNameOf(initialVoters, dependencies.digest),
+    replica: ownHostEntry.number,
+  };
   const initialState =
     replicaIdentity === null ? founder(voters.map(({ number }) => number)) : joiner();
   dependencies.openRaftLog(first.eraVoting.era.number, identity, initialState, (opened) => {
     if (!opened.ok) return done(opened);
     const log = opened.value;
     if (replicaIdentity !== null && !hasVote(log.restored, replicaIdentity.number))
-      return done(succeeded(followerEngine(dependencies, place, log)));
-    const voting: OpenedEngine = {
-      number: own.number,
-      isOfNamesake: ({ hosts }) => hosts.numberOf(dependencies.host) !== own.number,
+      return done(succeeded(followerEngine(dependencies, eraMembership, log)));
+    const voterEngine: OpenedEngine = {
+      replicaNumber: ownHostEntry.number,
+      listsNamesakeHost: ({ hosts }) => hosts.numberOf(dependencies.host) !== ownHostEntry.number,
       spawn: (wiring) =>
         spawnOwnReplica(
-          { ...dependencies, ...place, ...wiring },
+          { ...dependencies, ...eraMembership, ...wiring },
           initialVoters,
           replicaIdentity,
           log,
           wiring.log.hooks(),
         ),
     };
-    done(succeeded(voting));
+    done(succeeded(voterEngine));
   });
 };
 
 function followerEngine(
   dependencies: RaftDependencies,
-  place: EraMembership,
+  eraMembership: EraMembership,
   log: OpenedRaftLog | null,
 ): OpenedEngine {
   return {
-    number: place.replicaIdentity?.number ?? null,
-    isOfNamesake: ({ hosts }) =>
-      place.namesake !== null && hosts.numberOf(dependencies.host) === place.namesake,
-    spawn: (wiring) => new NonVotingHost({ ...dependencies, ...place, ...wiring }, log).member,
+    replicaNumber: eraMembership.replicaIdentity?.number ?? null,
+    listsNamesakeHost: ({ hosts }) =>
+      eraMembership.namesakeReplicaNumber !== null &&
+      hosts.numberOf(dependencies.host) === eraMembership.namesakeReplicaNumber,
+    spawn: (wiring) =>
+      new NonVotingHost({ ...dependencies, ...eraMembership, ...wiring }, log).member,
   };
 }
 
 /** Whether replica `number` is a voter in the latest configuration of its own log. */
 function hasVote({ snapshot, entries }: Restored, number: number): boolean {
-  const newest = entries.findLast((entry) => entry.kind === 'configuration');
+  const latestConfigEntry = entries.findLast((entry) => entry.kind === 'configuration');
   const { voters, votersOutgoing }: Configuration =
-    newest?.kind === 'configuration' ? newest.configuration : snapshot.configuration;
+    latestConfigEntry?.kind === 'configuration'
+      ? latestConfigEntry.configuration
+      : snapshot.configuration;
   return voters.has(number) || votersOutgoing.has(number);
 }
 
@@ -97,7 +112,7 @@ function spawnOwnReplica(
   hooks: AppliedHooks,
 ): ActorRef<ReplicaMessage> {
   const { digest, random, electionMs, report } = options;
-  const group = groupOf(initialVoters, digest);
+  const group = consensusGroupNameOf(initialVoters, digest);
   const spawn = (send: RaftOptions['send']): ActorRef<ReplicaMessage> =>
     spawnReplica(options.actors, {
       group,
@@ -119,14 +134,14 @@ function spawnOwnReplica(
   if (carrier === undefined) return spawn(options.send);
   const isKnown = (peer: string): boolean => options.log.machine.hosts.get(peer) !== null;
   return new SnapshotCourier(
-    { group, send: options.send, report, log: log.log, carrier, isKnown },
+    { group, send: options.send, report, log: log.log, carrier, isClusterMember: isKnown },
     spawn,
   );
 }
 
 /** Runs a non-voting host, and starts its replica if it is promoted. */
 class NonVotingHost {
-  readonly member: Member;
+  readonly member: ReplicaRouter;
   readonly #options: RaftOptions;
   #initialVoters: readonly string[];
   /**
@@ -147,7 +162,7 @@ class NonVotingHost {
       send,
       report,
       application: hooks.application,
-      group: initialVoters.length === 0 ? null : groupOf(initialVoters, digest),
+      group: initialVoters.length === 0 ? null : consensusGroupNameOf(initialVoters, digest),
       onInitialVoters: (initialVoters) => this.#learnInitialVoters(initialVoters),
       onStatus: hooks.onStatus,
       onApplied: (index) => {
@@ -155,7 +170,7 @@ class NonVotingHost {
         this.#checkForPromotion();
       },
     });
-    this.member = new Member(options.actors.spawn(follower));
+    this.member = new ReplicaRouter(options.actors.spawn(follower));
     if (log !== null && replicaIdentity !== null) this.#startLearner(replicaIdentity, log);
   }
 
@@ -171,16 +186,16 @@ class NonVotingHost {
   #checkForPromotion(): void {
     const { machine } = this.#options.log;
     const { hosts } = machine;
-    const own = hosts.get(this.#options.host);
-    if (this.#hasReplica || own === null || own.seat === 'none') return;
-    if (own.number === this.#options.namesake) return;
+    const ownHostEntry = hosts.get(this.#options.host);
+    if (this.#hasReplica || ownHostEntry === null || ownHostEntry.seat === 'none') return;
+    if (ownHostEntry.number === this.#options.namesakeReplicaNumber) return;
     // Wait until the log has recorded the current start of this agent. Before that, the promotion
     // may be meant for an earlier data directory of this host that has since been wiped.
-    if (machine.bootOf(own.host)?.nonce !== this.#options.nonce) return;
+    if (machine.bootOf(ownHostEntry.host)?.nonce !== this.#options.nonce) return;
     this.#hasReplica = true;
     const { storage, digest, openRaftLog, onHalt } = this.#options;
-    const { number } = own;
-    const era = this.#options.first.eraVoting.era.number;
+    const { number } = ownHostEntry;
+    const era = this.#options.initialState.eraVoting.era.number;
     const replicaIdentity = {
       era,
       number,
@@ -188,7 +203,10 @@ class NonVotingHost {
     };
     saveReplicaIdentity(storage, replicaIdentity, (stored) => {
       if (!stored.ok) return onHalt(stored.error);
-      const identity = { group: groupOf(this.#initialVoters, digest), replica: number };
+      const identity = {
+        group: consensusGroupNameOf(this.#initialVoters, digest),
+        replica: number,
+      };
       openRaftLog(era, identity, joiner(), (log) => {
         if (log.ok) this.#startLearner(replicaIdentity, log.value);
         else onHalt(log.error);

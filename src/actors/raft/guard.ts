@@ -10,9 +10,9 @@ export class ReplicaGuard {
    * The last term in which this replica sent messages as leader. A message from another leader in
    * that term is impossible.
    */
-  #ledTerm = 0;
-  /** The latest heartbeat round that this replica started as leader in term `#ledTerm`. */
-  #round = 0;
+  #lastLeaderTerm = 0;
+  /** The latest heartbeat round that this replica started as leader in term `#lastLeaderTerm`. */
+  #heartbeatRound = 0;
   #lastIndex: number;
 
   constructor({ entries, snapshot }: Restored) {
@@ -26,16 +26,16 @@ export class ReplicaGuard {
 
   sent(message: Message): void {
     if (!isFromLeader(message)) return;
-    if (message.term > this.#ledTerm) {
-      this.#ledTerm = message.term;
-      this.#round = 0;
+    if (message.term > this.#lastLeaderTerm) {
+      this.#lastLeaderTerm = message.term;
+      this.#heartbeatRound = 0;
     }
-    this.#round = Math.max(this.#round, message.round);
+    this.#heartbeatRound = Math.max(this.#heartbeatRound, message.round);
   }
 
   /** Describes why the message is impossible, or returns null if it is plausible. */
   implausibilityOf(message: Message): string | null {
-    if (message.term !== this.#ledTerm) return null;
+    if (message.term !== this.#lastLeaderTerm) return null;
     if (isFromLeader(message)) return `a second leader in term ${message.term}`;
     switch (message.type) {
       case 'heartbeatReply':
@@ -49,9 +49,11 @@ export class ReplicaGuard {
     }
   }
 
-  #implausibilityOfReply(round: number, heldIndex: number): string | null {
-    if (round > this.#round) return `a reply to heartbeat round ${round}, which never began`;
-    if (heldIndex > this.#lastIndex) return `entry ${heldIndex}, which is not in the leader's log`;
+  #implausibilityOfReply(round: number, ackedIndex: number): string | null {
+    if (round > this.#heartbeatRound)
+      return `a reply to heartbeat round ${round}, which never began`;
+    if (ackedIndex > this.#lastIndex)
+      return `entry ${ackedIndex}, which is not in the leader's log`;
     return null;
   }
 }

@@ -8,7 +8,7 @@ import type { Application } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
 import type { HashedData } from '../../protocols/consensus/hashing.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
-import { tailOf } from '../../protocols/raft/raft.ts';
+import { logTailOf } from '../../protocols/raft/raft.ts';
 import { SessionMachine } from '../../protocols/raft/session-machine.ts';
 import type { Effect, Entry, Raft, Snapshot } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
@@ -19,9 +19,9 @@ export type MachineWork = Extract<Effect, { readonly type: 'apply' | 'restore' |
 
 export interface MachineDriver {
   /** Starts reading a snapshot. The driver must then call `restored`, or halt the replica. */
-  readonly load: (snapshot: Snapshot) => void;
-  readonly save: (at: SnapshotMetadata, parts: readonly Uint8Array[]) => void;
-  readonly applied: (index: number) => void;
+  readonly loadSnapshot: (snapshot: Snapshot) => void;
+  readonly saveSnapshot: (at: SnapshotMetadata, parts: readonly Uint8Array[]) => void;
+  readonly onApplied: (index: number) => void;
   /** Asks for a call of `resume` in a later turn of the event loop. Without it, work never pauses. */
   readonly pause?: () => void;
 }
@@ -36,7 +36,7 @@ export class ReplicaMachine {
   readonly #proposals: ReplicaProposals;
   readonly #driver: MachineDriver;
   readonly #queue: MachineWork[] = [];
-  #restoring: Snapshot | null = null;
+  #restoringSnapshot: Snapshot | null = null;
   #isRunning = false;
   #bytesSincePause = 0;
 
@@ -56,7 +56,7 @@ export class ReplicaMachine {
   }
 
   tail(raft: Raft): LogTail {
-    const { lastTerm, lastIndex, entries } = tailOf(raft, this.appliedIndex);
+    const { lastTerm, lastIndex, entries } = logTailOf(raft, this.appliedIndex);
     const applyTo = (application: Application): void => {
       const copy = new SessionMachine(application, SESSION_LIMITS);
       copy.restore(this.#sessions.encode());
@@ -81,11 +81,11 @@ export class ReplicaMachine {
    */
   restored(snapshot: Snapshot, { data, digest }: HashedData): boolean {
     if (digest !== snapshot.digest) return false;
-    this.#restoring = null;
+    this.#restoringSnapshot = null;
     this.#sessions.restore(data);
     assert(this.appliedIndex === snapshot.index, 'a snapshot holds the state at its index');
     this.#proposals.isOvertakenBySnapshot();
-    this.#driver.applied(snapshot.index);
+    this.#driver.onApplied(snapshot.index);
     this.#run();
     return true;
   }
@@ -99,7 +99,7 @@ export class ReplicaMachine {
   }
 
   #runQueue(): void {
-    while (this.#restoring === null) {
+    while (this.#restoringSnapshot === null) {
       const { pause } = this.#driver;
       if (pause && this.#bytesSincePause >= PAUSE_EVERY_BYTES) return pause();
       const work = this.#queue.shift();
@@ -107,8 +107,8 @@ export class ReplicaMachine {
       if (work.type === 'apply') this.#apply(work.entries);
       else if (work.type === 'takeSnapshot') this.#takeSnapshot(work);
       else {
-        this.#restoring = work.snapshot;
-        this.#driver.load(work.snapshot);
+        this.#restoringSnapshot = work.snapshot;
+        this.#driver.loadSnapshot(work.snapshot);
       }
     }
   }
@@ -135,7 +135,7 @@ export class ReplicaMachine {
     }
     const settled = this.#sessions.apply(entries);
     for (const { requestId, outcome } of settled) this.#proposals.onOutcome(requestId, outcome);
-    this.#driver.applied(this.appliedIndex);
+    this.#driver.onApplied(this.appliedIndex);
   }
 
   #takeSnapshot({
@@ -147,6 +147,6 @@ export class ReplicaMachine {
       index === this.appliedIndex,
       `a snapshot at ${index} is taken at that applied index, not at ${this.appliedIndex}`,
     );
-    this.#driver.save({ index, term, configuration }, this.#sessions.encodeInParts());
+    this.#driver.saveSnapshot({ index, term, configuration }, this.#sessions.encodeInParts());
   }
 }

@@ -36,9 +36,9 @@ export type ReplicaInternal =
   /** The result of any other I/O that the Raft state machine requested, to be fed back into it. */
   | { readonly type: 'input'; readonly input: Input };
 
-export const FLUSH: ReplicaMessage = { type: 'flush' };
-export const WAKE: Input = { type: 'wake' };
-export const TIMERS: Readonly<Record<TimerId, ReplicaMessage>> = {
+export const FLUSH_MESSAGE: ReplicaMessage = { type: 'flush' };
+export const WAKE_INPUT: Input = { type: 'wake' };
+export const TIMER_MESSAGES: Readonly<Record<TimerId, ReplicaMessage>> = {
   election: { type: 'timer', id: 'election' },
   heartbeat: { type: 'timer', id: 'heartbeat' },
 };

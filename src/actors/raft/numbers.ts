@@ -11,7 +11,7 @@ import { replicaPath } from './wire.ts';
 const REPORTED_HOSTS_MAX = 1024;
 
 export class ReplicaNumbers {
-  readonly #members: ReadonlyMap<string, number>;
+  readonly #initialVoterNumbers: ReadonlyMap<string, number>;
   readonly #hosts: HostTable | null;
   /** The host names that peers reported, by number. */
   readonly #reportedHosts = new Map<number, string>();
@@ -21,13 +21,13 @@ export class ReplicaNumbers {
    * to `members`.
    */
   constructor(members: readonly string[], hosts: HostTable | null) {
-    this.#members = initialVoterNumbers(members);
+    this.#initialVoterNumbers = initialVoterNumbers(members);
     this.#hosts = hosts;
   }
 
   /** The host's latest number. A host that left and rejoined has a new one. */
   idOf(host: string): number | undefined {
-    let newest = this.#hosts?.numberOf(host) ?? this.#members.get(host);
+    let newest = this.#hosts?.numberOf(host) ?? this.#initialVoterNumbers.get(host);
     for (const [id, name] of this.#reportedHosts)
       if (name === host && id > (newest ?? 0)) newest = id;
     return newest;
@@ -36,7 +36,7 @@ export class ReplicaNumbers {
   hostOf(id: number): string | null {
     const knownHost = this.#hosts?.hostOf(id) ?? this.#reportedHosts.get(id);
     if (knownHost !== undefined) return knownHost;
-    for (const [host, memberId] of this.#members) if (memberId === id) return host;
+    for (const [host, memberId] of this.#initialVoterNumbers) if (memberId === id) return host;
     return null;
   }
 

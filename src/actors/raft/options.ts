@@ -73,17 +73,20 @@ export const REPLICA_LIMITS: RaftLimits = {
 export const REPLICA_TIMING: RaftTiming = DEFAULT_TIMING;
 
 /** The longest interval between an idle agent's heartbeats. */
-const REST_MAX_US = 1_000_000;
+const IDLE_HEARTBEAT_MAX_US = 1_000_000;
 
 /**
  * The timing of an agent. Scales all default timeouts to the given election timeout. The disk
  * timeout scales too, because a host that is starved of CPU also sees slow disk writes.
  */
 export function timingFor(electionMs: number): RaftTiming {
-  const times = (electionMs * 1000) / REPLICA_TIMING.electionUs;
-  const scaled = Object.entries(REPLICA_TIMING).map(([name, us]) => [name, Math.ceil(us * times)]);
+  const scaleFactor = (electionMs * 1000) / REPLICA_TIMING.electionUs;
+  const scaled = Object.entries(REPLICA_TIMING).map(([name, us]) => [
+    name,
+    Math.ceil(us * scaleFactor),
+  ]);
   const timing = Object.fromEntries(scaled) as RaftTiming;
-  const restUs = Math.min(REST_MAX_US, Math.ceil(REST_MAX_US * times));
+  const restUs = Math.min(IDLE_HEARTBEAT_MAX_US, Math.ceil(IDLE_HEARTBEAT_MAX_US * scaleFactor));
   return restUs > timing.electionUs ? { ...timing, restUs } : timing;
 }
 

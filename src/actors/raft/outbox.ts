@@ -22,13 +22,13 @@ export class ReplicaOutbox {
   }
 
   send(message: Message): void {
-    const held = this.#delayedAppends.get(message.to);
-    if (held !== undefined) {
+    const delayedAppend = this.#delayedAppends.get(message.to);
+    if (delayedAppend !== undefined) {
       this.#delayedAppends.delete(message.to);
-      if (!isSupersededBy(message, held)) this.#transmit(held);
+      if (!isSupersededBy(message, delayedAppend)) this.#transmit(delayedAppend);
     }
-    const isTelling = message.type === 'appendRequest' && message.entries.length === 0;
-    if (isTelling) this.#delayedAppends.set(message.to, message);
+    const isEmptyAppend = message.type === 'appendRequest' && message.entries.length === 0;
+    if (isEmptyAppend) this.#delayedAppends.set(message.to, message);
     else this.#transmit(message);
   }
 
@@ -41,12 +41,12 @@ export class ReplicaOutbox {
 /**
  * Whether `message` makes the delayed append redundant, as a later append of the same term does.
  */
-function isSupersededBy(message: Message, held: AppendRequest): boolean {
+function isSupersededBy(message: Message, delayedAppend: AppendRequest): boolean {
   return (
     message.type === 'appendRequest' &&
-    message.term === held.term &&
-    message.previousIndex >= held.previousIndex &&
-    message.commit >= held.commit &&
-    message.round >= held.round
+    message.term === delayedAppend.term &&
+    message.previousIndex >= delayedAppend.previousIndex &&
+    message.commit >= delayedAppend.commit &&
+    message.round >= delayedAppend.round
   );
 }

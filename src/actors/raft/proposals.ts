@@ -30,7 +30,7 @@ import type { ForwardRejection } from './wire.ts';
 export const SESSION_LIMITS: SessionLimits = { sessions: 256, answersPerSession: 4096 };
 
 /** The request id that opens the session. Commands use 1, 2, 3, ... */
-const OPEN_REQUEST = 0;
+const OPEN_SESSION_REQUEST_ID = 0;
 
 interface Proposal {
   readonly command: Uint8Array;
@@ -45,22 +45,22 @@ interface Proposal {
 }
 
 const EMPTY_BYTES = new Uint8Array();
-const TAKEN_KEPT = 1024;
+const CONSUMED_PREFIX_MAX = 1024;
 
 export class ReplicaProposals {
   readonly #limits: ProposalLimits;
   readonly #commandBytesMax: number;
-  readonly #nonce: () => Uint8Array;
-  #session: number | null = null;
-  #opening: { readonly data: Uint8Array; sentUs: number | null } | null = null;
-  #sequence = 0;
+  readonly #makeNonce: () => Uint8Array;
+  #sessionId: number | null = null;
+  #openSessionRequest: { readonly data: Uint8Array; sentUs: number | null } | null = null;
+  #lastSequence = 0;
   #waiting: Proposal[] = [];
   #waitingHead = 0;
   /** The proposals in flight, in ascending order of sequence number. */
   readonly #inflight = new Map<number, Proposal>();
   #inflightBytes = 0;
   /** A lower bound on the sequence numbers of the proposals in flight. */
-  #oldest = 1;
+  #oldestSequenceCursor = 1;
   #hasUnsent = false;
   #count = 0;
   #bytes = 0;
@@ -69,7 +69,7 @@ export class ReplicaProposals {
     this.#limits = limits;
     // Each command is one log entry. Leave room for the bytes that Raft adds to each entry.
     this.#commandBytesMax = messageBytes - SESSION_OVERHEAD_BYTES - 64;
-    this.#nonce = nonce;
+    this.#makeNonce = nonce;
   }
 
   get count(): number {
@@ -83,7 +83,8 @@ export class ReplicaProposals {
   /** Whether any proposal is ready to be sent, provided that a leader is known. */
   get isReady(): boolean {
     if (this.#count === 0) return false;
-    if (this.#session === null) return this.#opening === null || this.#opening.sentUs === null;
+    if (this.#sessionId === null)
+      return this.#openSessionRequest === null || this.#openSessionRequest.sentUs === null;
     if (this.#hasUnsent) return true;
     return this.#waitingHead < this.#waiting.length && this.#hasCapacity();
   }
@@ -95,7 +96,9 @@ export class ReplicaProposals {
     }
     if (this.#count >= waiting || this.#bytes + command.length > waitingBytes) {
       const message = `the request was refused: too many earlier requests (${this.#count}, with ${this.#bytes} bytes) are waiting for the cluster to confirm them`;
-      return done(failed(new DwcpError('ERR_DWCP_LIMIT', message, { hint: HINT_LIMIT })));
+      return done(
+        failed(new DwcpError('ERR_DWCP_LIMIT', message, { hint: TOO_MANY_REQUESTS_HINT })),
+      );
     }
     this.#count += 1;
     this.#bytes += command.length;
@@ -114,17 +117,17 @@ export class ReplicaProposals {
   take(nowUs: number): readonly Command[] {
     const commands: Command[] = [];
     if (this.#count === 0) return commands;
-    if (this.#session === null) {
-      this.#opening ??= {
-        data: encodeSessionCommand({ kind: 'open', nonce: this.#nonce() }),
+    if (this.#sessionId === null) {
+      this.#openSessionRequest ??= {
+        data: encodeSessionCommand({ kind: 'open', nonce: this.#makeNonce() }),
         sentUs: null,
       };
-      if (this.#opening.sentUs !== null) return commands;
-      this.#opening.sentUs = nowUs;
-      return [{ requestId: OPEN_REQUEST, data: this.#opening.data }];
+      if (this.#openSessionRequest.sentUs !== null) return commands;
+      this.#openSessionRequest.sentUs = nowUs;
+      return [{ requestId: OPEN_SESSION_REQUEST_ID, data: this.#openSessionRequest.data }];
     }
     if (this.#hasUnsent) this.#takeUnsent(commands, nowUs);
-    this.#takeWaiting(this.#session, commands, nowUs);
+    this.#takeWaiting(this.#sessionId, commands, nowUs);
     return commands;
   }
 
@@ -144,8 +147,8 @@ export class ReplicaProposals {
       const proposal = this.#waiting[this.#waitingHead];
       this.#waitingHead += 1;
       if (proposal === undefined || proposal.isOver) continue;
-      this.#sequence += 1;
-      this.#inflight.set(this.#sequence, proposal);
+      this.#lastSequence += 1;
+      this.#inflight.set(this.#lastSequence, proposal);
       const dataBytes = SESSION_OVERHEAD_BYTES + proposal.command.length;
       this.#inflightBytes += dataBytes;
       bytes += dataBytes;
@@ -154,8 +157,8 @@ export class ReplicaProposals {
     this.#encode(session, taken, bytes, nowUs, commands);
     // Discard the consumed front of the queue when it is all consumed or has grown long. Under
     // steady load the queue never empties, so waiting for that would leak memory.
-    const isTaken = this.#waitingHead === this.#waiting.length;
-    if (!isTaken && this.#waitingHead < TAKEN_KEPT) return;
+    const isQueueDrained = this.#waitingHead === this.#waiting.length;
+    if (!isQueueDrained && this.#waitingHead < CONSUMED_PREFIX_MAX) return;
     this.#waiting = this.#waiting.slice(this.#waitingHead);
     this.#waitingHead = 0;
   }
@@ -174,7 +177,7 @@ export class ReplicaProposals {
     if (taken.length === 0) return;
     const buffer = new Uint8Array(bytes);
     const answeredThrough = this.#oldestSequence() - 1;
-    let sequence = this.#sequence - taken.length;
+    let sequence = this.#lastSequence - taken.length;
     let at = 0;
     for (const proposal of taken) {
       sequence += 1;
@@ -193,8 +196,8 @@ export class ReplicaProposals {
    * sequence numbers are limited, the latter to what the session's result cache can hold.
    */
   #hasCapacity(): boolean {
-    const ahead = this.#sequence + 1 - this.#oldestSequence();
-    if (ahead >= SESSION_LIMITS.answersPerSession) return false;
+    const unansweredSpan = this.#lastSequence + 1 - this.#oldestSequence();
+    if (unansweredSpan >= SESSION_LIMITS.answersPerSession) return false;
     return this.#inflightBytes === 0 || this.#inflightBytes < this.#limits.inflightBytes;
   }
 
@@ -203,8 +206,12 @@ export class ReplicaProposals {
    * first key, which would scan over all deleted entries.
    */
   #oldestSequence(): number {
-    while (this.#oldest <= this.#sequence && !this.#inflight.has(this.#oldest)) this.#oldest += 1;
-    return this.#oldest;
+    while (
+      this.#oldestSequenceCursor <= this.#lastSequence &&
+      !this.#inflight.has(this.#oldestSequenceCursor)
+    )
+      this.#oldestSequenceCursor += 1;
+    return this.#oldestSequenceCursor;
   }
 
   // ---- outcomes ---------------------------------------------------------------------------------
@@ -214,18 +221,20 @@ export class ReplicaProposals {
    * entry is another host's, or if we no longer wait for it.
    */
   requestOf(data: Uint8Array): number | null {
-    if (this.#session === null) {
-      return this.#opening !== null && isEqual(data, this.#opening.data) ? OPEN_REQUEST : null;
+    if (this.#sessionId === null) {
+      return this.#openSessionRequest !== null && isEqual(data, this.#openSessionRequest.data)
+        ? OPEN_SESSION_REQUEST_ID
+        : null;
     }
-    const sequence = peekSequence(this.#session, data);
+    const sequence = peekSequence(this.#sessionId, data);
     return sequence !== null && this.#inflight.has(sequence) ? sequence : null;
   }
 
   onOutcome(requestId: number, outcome: ProposalOutcome): void {
-    if (requestId === OPEN_REQUEST) {
-      if (outcome.kind !== 'opened' || this.#session !== null) return;
-      this.#session = outcome.session;
-      this.#opening = null;
+    if (requestId === OPEN_SESSION_REQUEST_ID) {
+      if (outcome.kind !== 'opened' || this.#sessionId !== null) return;
+      this.#sessionId = outcome.session;
+      this.#openSessionRequest = null;
       return;
     }
     const proposal = this.#inflight.get(requestId);
@@ -240,8 +249,8 @@ export class ReplicaProposals {
   }
 
   #sessionLost(): void {
-    this.#session = null;
-    this.#opening = null;
+    this.#sessionId = null;
+    this.#openSessionRequest = null;
     const proposalsToRetry: Proposal[] = [];
     for (const [sequence, proposal] of this.#inflight) {
       if (!proposal.isOvertakenBySnapshot) {
@@ -257,16 +266,16 @@ export class ReplicaProposals {
     this.#inflight.clear();
     this.#inflightBytes = 0;
     this.#hasUnsent = false;
-    this.#sequence = 0;
-    this.#oldest = 1;
+    this.#lastSequence = 0;
+    this.#oldestSequenceCursor = 1;
     this.#waiting = [...proposalsToRetry, ...this.#waiting.slice(this.#waitingHead)];
     this.#waitingHead = 0;
   }
 
   /** The leader did not append the command. It is marked for resending, unless it is too large. */
   rejected(requestId: number, code: ForwardRejection): void {
-    if (requestId === OPEN_REQUEST) {
-      if (this.#opening !== null) this.#opening.sentUs = null;
+    if (requestId === OPEN_SESSION_REQUEST_ID) {
+      if (this.#openSessionRequest !== null) this.#openSessionRequest.sentUs = null;
       return;
     }
     const proposal = this.#inflight.get(requestId);
@@ -288,7 +297,7 @@ export class ReplicaProposals {
 
   /** Unanswered commands that were sent at or before `sentUs` are to be sent again. */
   silentSince(sentUs: number): void {
-    const opening = this.#opening;
+    const opening = this.#openSessionRequest;
     if (opening?.sentUs != null && opening.sentUs <= sentUs) opening.sentUs = null;
     for (const proposal of this.#inflight.values()) {
       if (proposal.sentUs === null || proposal.sentUs > sentUs) continue;
@@ -309,13 +318,13 @@ export class ReplicaProposals {
   expire(nowUs: number, error: () => DwcpError): void {
     for (let at = this.#waitingHead; at < this.#waiting.length; at += 1) {
       const proposal = this.#waiting[at];
-      if (proposal !== undefined && isDue(proposal, nowUs)) {
+      if (proposal !== undefined && hasExpired(proposal, nowUs)) {
         this.#forget(proposal);
         proposal.done(failed(error()));
       }
     }
     for (const [sequence, proposal] of this.#inflight) {
-      if (!isDue(proposal, nowUs)) continue;
+      if (!hasExpired(proposal, nowUs)) continue;
       this.#end(sequence, proposal);
       proposal.done(failed(error()));
     }
@@ -348,9 +357,10 @@ export class ReplicaProposals {
   }
 }
 
-const HINT_LIMIT = 'Check with "dwcp status" that the cluster has a quorum, then try again.';
+const TOO_MANY_REQUESTS_HINT =
+  'Check with "dwcp status" that the cluster has a quorum, then try again.';
 
-function isDue({ isOver, deadlineUs }: Proposal, nowUs: number): boolean {
+function hasExpired({ isOver, deadlineUs }: Proposal, nowUs: number): boolean {
   return !isOver && deadlineUs !== null && deadlineUs <= nowUs;
 }
 
@@ -358,10 +368,10 @@ function isEqual(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && a.every((byte, at) => byte === b[at]);
 }
 
-function tooLargeError(bytes: number, most: number): DwcpError {
+function tooLargeError(bytes: number, maxBytes: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    `cannot write to the cluster log: a command of ${bytes} bytes is too large: the limit is ${most}`,
+    `cannot write to the cluster log: a command of ${bytes} bytes is too large: the limit is ${maxBytes}`,
     {
       hint: 'Make the request smaller, for example by shortening a VM definition.',
       isRetryable: false,

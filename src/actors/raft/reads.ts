@@ -19,7 +19,7 @@ export class ReplicaReads {
   /** The pending reads, by the request id under which they were passed to Raft. */
   readonly #pendingReads = new Map<number, WaitingRead>();
   #rejectedReads: WaitingRead[] = [];
-  #requestId = 0;
+  #lastRequestId = 0;
 
   constructor(waitingMax: number) {
     this.#waitingMax = waitingMax;
@@ -52,9 +52,9 @@ export class ReplicaReads {
   }
 
   #submit(read: WaitingRead): ReadInput {
-    this.#requestId += 1;
-    this.#pendingReads.set(this.#requestId, read);
-    return { type: 'read', requestId: this.#requestId, guarantee: read.guarantee };
+    this.#lastRequestId += 1;
+    this.#pendingReads.set(this.#lastRequestId, read);
+    return { type: 'read', requestId: this.#lastRequestId, guarantee: read.guarantee };
   }
 
   ready(requestId: number, point: ReadPoint): void {
@@ -79,13 +79,13 @@ export class ReplicaReads {
 
   expire(nowUs: number, error: () => DwcpError): void {
     for (const [requestId, read] of this.#pendingReads) {
-      if (!isDue(read, nowUs)) continue;
+      if (!hasExpired(read, nowUs)) continue;
       this.#pendingReads.delete(requestId);
       read.done(failed(error()));
     }
-    const due = this.#rejectedReads.filter((read) => isDue(read, nowUs));
+    const due = this.#rejectedReads.filter((read) => hasExpired(read, nowUs));
     if (due.length === 0) return;
-    this.#rejectedReads = this.#rejectedReads.filter((read) => !isDue(read, nowUs));
+    this.#rejectedReads = this.#rejectedReads.filter((read) => !hasExpired(read, nowUs));
     for (const { done } of due) done(failed(error()));
   }
 
@@ -96,6 +96,6 @@ export class ReplicaReads {
   }
 }
 
-function isDue({ deadlineUs }: WaitingRead, nowUs: number): boolean {
+function hasExpired({ deadlineUs }: WaitingRead, nowUs: number): boolean {
   return deadlineUs !== null && deadlineUs <= nowUs;
 }

@@ -12,11 +12,11 @@ import type { ReplicaProposals } from './proposals.ts';
  * The request id used for Raft configuration changes. Replies to it are ignored, because the leader
  * polls the configuration until the change has taken effect.
  */
-export const RECONFIGURATION_REQUEST = -1;
+export const RECONFIGURATION_REQUEST_ID = -1;
 
 /** The check interval while a change is in progress. */
-const POLL_INTERVAL_US = 100_000;
-const TIMEOUT_US = 5_000_000;
+const RECONFIGURATION_POLL_US = 100_000;
+const PROPOSAL_TIMEOUT_US = 5_000_000;
 /**
  * A peer counts as down after this many election timeouts of silence. That is also the longest that
  * a follower waits before it starts an election.
@@ -32,20 +32,20 @@ export interface ReconfigurerOptions {
 
 export class Reconfigurer {
   readonly #options: ReconfigurerOptions;
-  #isAsked = false;
-  #seenVersion: number;
+  #isProposalPending = false;
+  #seenHostTableVersion: number;
 
   constructor(options: ReconfigurerOptions) {
     this.#options = options;
-    this.#seenVersion = options.machine.hosts.version;
+    this.#seenHostTableVersion = options.machine.hosts.version;
   }
 
   /** Whether the replicated list of hosts and their roles has changed since the last call. */
   takeChange(): boolean {
     const { version } = this.#options.machine.hosts;
-    const have = version !== this.#seenVersion;
-    this.#seenVersion = version;
-    return have;
+    const hasChanged = version !== this.#seenHostTableVersion;
+    this.#seenHostTableVersion = version;
+    return hasChanged;
   }
 
   /**
@@ -53,29 +53,32 @@ export class Reconfigurer {
    * roles. Returns an input for the Raft core, if any, and when to call again (null if nothing is
    * left to do).
    */
-  planNextStep(nowUs: number): { readonly input: Input | null; readonly againUs: number | null } {
+  planNextStep(nowUs: number): {
+    readonly input: Input | null;
+    readonly nextCheckUs: number | null;
+  } {
     const { machine, raft, electionUs } = this.#options;
     const status = raft.status();
-    if (status.role !== 'leader') return { input: null, againUs: null };
-    const againUs = nowUs + POLL_INTERVAL_US;
+    if (status.role !== 'leader') return { input: null, nextCheckUs: null };
+    const nextCheckUs = nowUs + RECONFIGURATION_POLL_US;
     const step = nextReconfiguration(
       machine,
       status,
       nowUs - SILENCE_MAX_ELECTION_TIMEOUTS * electionUs,
     );
-    if (step.type === 'settled') return { input: null, againUs: null };
+    if (step.type === 'settled') return { input: null, nextCheckUs: null };
     if (step.type === 'changeConfiguration') {
       const { mode, changes } = step;
-      const requestId = RECONFIGURATION_REQUEST;
+      const requestId = RECONFIGURATION_REQUEST_ID;
       const input = { type: step.type, requestId, mode, changes, autoLeave: true } as const;
-      return { input, againUs };
+      return { input, nextCheckUs };
     }
-    if (step.type === 'propose' && !this.#isAsked) {
-      this.#isAsked = true;
-      this.#options.proposals.add(encodeCommand(step.command), nowUs + TIMEOUT_US, () => {
-        this.#isAsked = false;
+    if (step.type === 'propose' && !this.#isProposalPending) {
+      this.#isProposalPending = true;
+      this.#options.proposals.add(encodeCommand(step.command), nowUs + PROPOSAL_TIMEOUT_US, () => {
+        this.#isProposalPending = false;
       });
     }
-    return { input: null, againUs };
+    return { input: null, nextCheckUs };
   }
 }

@@ -24,23 +24,23 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { noQuorumError, type ReplicaStatus, replicaStoppedError } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
-import { refuseRequests } from '../host/unread.ts';
-import { packForwardedCommands, ReplicaBatch } from './batch.ts';
+import { failUnreadRequests } from '../host/unread.ts';
+import { ProposalBatch, packForwardedCommands } from './batch.ts';
 import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
 import { ReplicaGuard } from './guard.ts';
 import { ReplicaMachine } from './machine.ts';
-import { FLUSH, type ReplicaMessage, TIMERS, WAKE } from './messages.ts';
+import { FLUSH_MESSAGE, type ReplicaMessage, TIMER_MESSAGES, WAKE_INPUT } from './messages.ts';
 import { ReplicaNumbers } from './numbers.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS, REPLICA_TIMING, type ReplicaOptions } from './options.ts';
 import { ReplicaOutbox } from './outbox.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
 import { ReplicaReads } from './reads.ts';
-import { RECONFIGURATION_REQUEST, Reconfigurer } from './reconfigurer.ts';
+import { RECONFIGURATION_REQUEST_ID, Reconfigurer } from './reconfigurer.ts';
 import { ReplicaRetirement } from './retirement.ts';
 import { loadSnapshot, readOrVerifySnapshot, saveSnapshot } from './snapshot-io.ts';
-import { haltedError, ReplicaView } from './status.ts';
-import { ReplicaTransfer } from './transfer.ts';
+import { haltedError, ReplicaStatusReporter } from './status.ts';
+import { LeadershipTransfer } from './transfer.ts';
 import { encodeProposals, encodeRaftMessage, encodeRejections } from './wire.ts';
 import { decodeRaft } from './wire-decode.ts';
 
@@ -49,9 +49,9 @@ type MessageOf<T extends ReplicaMessage['type']> = Extract<ReplicaMessage, { rea
 
 const MAILBOX_LIMIT = 16_384;
 /** How often timeouts and retries are checked while requests are pending. */
-const TICK_US = 50_000;
+const TIMEOUT_POLL_INTERVAL_US = 50_000;
 /** Invalid messages are logged once per peer, for at most this many peers. */
-const REFUSED_MAX = 64;
+const LOGGED_REFUSALS_MAX = 64;
 /** The replica number used for a sender that is not a Raft member. No real host has it. */
 const NON_MEMBER_ID = 0;
 
@@ -74,13 +74,13 @@ function replicaActor(options: ReplicaOptions): SpawnOptions<Replica, ReplicaMes
       return replica;
     },
     onStop: (replica) => replica.close(),
-    onUnread: refuseRequests(() => replicaStoppedError(options.group)),
+    onUnread: failUnreadRequests(() => replicaStoppedError(options.group)),
   };
 }
 
 class Replica {
   readonly #options: ReplicaOptions;
-  readonly #numbers: ReplicaNumbers;
+  readonly #replicaNumbers: ReplicaNumbers;
   readonly #id: number;
   readonly #raft: Raft;
   readonly #disk: ReplicaDisk;
@@ -88,24 +88,24 @@ class Replica {
   readonly #machine: ReplicaMachine;
   readonly #proposals: ReplicaProposals;
   readonly #reads: ReplicaReads;
-  readonly #batch = new ReplicaBatch();
-  readonly #transfer = new ReplicaTransfer();
+  readonly #batch = new ProposalBatch();
+  readonly #leadershipTransfer = new LeadershipTransfer();
   readonly #guard: ReplicaGuard;
-  readonly #view: ReplicaView;
+  readonly #statusReporter: ReplicaStatusReporter;
   readonly #feed: ReplicaFeed;
   readonly #retirement: ReplicaRetirement;
   /** Drives configuration changes. Null if the membership is fixed. */
   readonly #reconfigurer: Reconfigurer | null;
   readonly #retryUs: number;
   readonly #messageBytes: number;
-  readonly #inputs: Input[] = [];
-  readonly #refused = new Set<string>();
+  readonly #queuedInputs: Input[] = [];
+  readonly #peersWithLoggedRefusal = new Set<string>();
   #phase: ReplicaStatus['phase'] = 'loading';
   #haltReason: string | null = null;
   #leader: number | null = null;
-  #stepping = false;
-  #flushAsked = false;
-  #ticking = false;
+  #isStepping = false;
+  #isFlushQueued = false;
+  #isTickScheduled = false;
   /** The actor context. It is set only while the actor starts or handles a message. */
   #context: ReplicaContext | null = null;
 
@@ -116,31 +116,35 @@ class Replica {
     );
     this.#options = options;
     const { reconfiguration } = options;
-    this.#numbers = new ReplicaNumbers(options.members, reconfiguration?.hosts ?? null);
-    this.#numbers.recordReportedHosts(options.numbers ?? []);
-    const id = options.number ?? this.#numbers.idOf(options.self);
+    this.#replicaNumbers = new ReplicaNumbers(options.members, reconfiguration?.hosts ?? null);
+    this.#replicaNumbers.recordReportedHosts(options.numbers ?? []);
+    const id = options.number ?? this.#replicaNumbers.idOf(options.self);
     assert(id !== undefined, `${options.self} is a member of its group`);
     this.#id = id;
     const limits = { ...REPLICA_LIMITS, ...options.limits };
     const timing = { ...REPLICA_TIMING, ...options.timing };
-    const waiting = { ...PROPOSAL_LIMITS, ...options.proposals };
-    this.#retryUs = waiting.retryUs;
+    const proposalLimits = { ...PROPOSAL_LIMITS, ...options.proposals };
+    this.#retryUs = proposalLimits.retryUs;
     const { random, log } = options;
-    this.#proposals = new ReplicaProposals(waiting, limits.messageBytes, () =>
+    this.#proposals = new ReplicaProposals(proposalLimits, limits.messageBytes, () =>
       makeNonce((count) => random.bytes(count)),
     );
-    this.#reads = new ReplicaReads(waiting.waiting);
+    this.#reads = new ReplicaReads(proposalLimits.waiting);
     this.#messageBytes = limits.messageBytes;
     this.#guard = new ReplicaGuard(log.restored);
-    this.#view = new ReplicaView(options, this.#numbers, timing.electionUs);
+    this.#statusReporter = new ReplicaStatusReporter(
+      options,
+      this.#replicaNumbers,
+      timing.electionUs,
+    );
     this.#outbox = new ReplicaOutbox((message) => this.#transmit(message));
     this.#disk = new ReplicaDisk(log.log, (message) => this.#outbox.send(message));
     this.#machine = new ReplicaMachine(options.application, this.#proposals, {
-      load: (snapshot) => loadSnapshot(options, snapshot, this.#currentContext),
-      save: (at, parts) => saveSnapshot(options, at, parts, this.#currentContext),
+      loadSnapshot: (snapshot) => loadSnapshot(options, snapshot, this.#currentContext),
+      saveSnapshot: (at, parts) => saveSnapshot(options, at, parts, this.#currentContext),
       pause: () =>
         this.#currentContext.setTimer('resume', this.#currentContext.nowUs(), { type: 'resume' }),
-      applied: (index) => this.#onApplied(index),
+      onApplied: (index) => this.#onApplied(index),
     });
     const { snapshot } = log.restored;
     // The application starts from the snapshot, so later entries are applied again.
@@ -242,7 +246,7 @@ class Replica {
   }
 
   #transferLeadership({ to, done }: MessageOf<'transferLeadership'>): void {
-    const id = this.#numbers.idOf(to);
+    const id = this.#replicaNumbers.idOf(to);
     if (id === undefined) {
       return done(
         failed(
@@ -252,23 +256,23 @@ class Replica {
         ),
       );
     }
-    if (!this.#transfer.begin(to, this.#phase === 'running', done)) return;
+    if (!this.#leadershipTransfer.begin(to, this.#phase === 'running', done)) return;
     this.#step({ type: 'transferLeadership', to: id });
   }
 
   #linkUp(peer: string): void {
-    const id = this.#numbers.idOf(peer);
+    const id = this.#replicaNumbers.idOf(peer);
     // Proposals that were sent while the link was down are lost.
     if (id === this.#leader) this.#proposals.sendAgain();
     // The peer may have restarted, and would hear of a resting leader only after the rest.
-    if (id !== undefined && this.#phase === 'running') this.#step(WAKE);
+    if (id !== undefined && this.#phase === 'running') this.#step(WAKE_INPUT);
     this.#sendHostNumbers([peer]);
   }
 
   #linkDown(peer: string): void {
-    const id = this.#numbers.idOf(peer);
+    const id = this.#replicaNumbers.idOf(peer);
     if (id === undefined || this.#phase !== 'running') return;
-    this.#view.lost(peer);
+    this.#statusReporter.lost(peer);
     this.#step({ type: 'unreachable', id });
     this.#reportStatus();
   }
@@ -280,23 +284,23 @@ class Replica {
     if (this.#phase !== 'running') return;
     const { raftFollow, raftHosts } = envelope;
     if (raftFollow) return this.#feed.onFollowRequest(peer, raftFollow, context.nowUs());
-    const id = this.#numbers.idOf(peer) ?? NON_MEMBER_ID;
+    const id = this.#replicaNumbers.idOf(peer) ?? NON_MEMBER_ID;
     const { group } = this.#options;
     const decoded = decodeRaft(envelope, { group, peer: id, self: this.#id });
     if (decoded.ok && decoded.value?.type === 'proposals' && decoded.value.relayed) {
       return this.#relay(decoded.value.proposals, context);
     }
-    if (id === NON_MEMBER_ID || !this.#numbers.isVoterOrLearner(id)) {
+    if (id === NON_MEMBER_ID || !this.#replicaNumbers.isVoterOrLearner(id)) {
       return this.#refuse(peer, 'its sender is not a member of the cluster');
     }
     if (raftHosts?.group === group) {
       if (this.#retirement.onReleaseNotice(id, raftHosts)) this.#reportStatus();
-      return this.#numbers.recordReportedHosts(raftHosts.hosts ?? []);
+      return this.#replicaNumbers.recordReportedHosts(raftHosts.hosts ?? []);
     }
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message);
     const payload = decoded.value;
     if (payload === null) return;
-    this.#view.recordContact(peer, context.nowUs());
+    this.#statusReporter.recordContact(peer, context.nowUs());
     this.#retirement.release(id);
     if (payload.type === 'message') {
       const implausibility = this.#guard.implausibilityOf(payload.message);
@@ -321,7 +325,7 @@ class Replica {
     if (leader === this.#id) this.#proposeAll(NON_MEMBER_ID, commands, context);
     else if (leader !== null) {
       this.#sendTo(leader, encodeProposals(this.#options.group, commands, true));
-      this.#step(WAKE);
+      this.#step(WAKE_INPUT);
     }
   }
 
@@ -332,8 +336,12 @@ class Replica {
 
   /** Logs only once per peer, because a peer that sends one bad message usually sends many. */
   #refuse(peer: string, why: string): void {
-    if (this.#refused.has(peer) || this.#refused.size > REFUSED_MAX) return;
-    this.#refused.add(peer);
+    if (
+      this.#peersWithLoggedRefusal.has(peer) ||
+      this.#peersWithLoggedRefusal.size > LOGGED_REFUSALS_MAX
+    )
+      return;
+    this.#peersWithLoggedRefusal.add(peer);
     const { group, report } = this.#options;
     report?.({ group, peer, code: 'ERR_DWCP_PROTOCOL' }, `a message was refused: ${why}`);
   }
@@ -353,14 +361,18 @@ class Replica {
 
   /** Not re-entrant: inputs that arise while effects are being performed are queued. */
   #step(input: Input): void {
-    this.#inputs.push(input);
-    if (this.#stepping) return;
-    this.#stepping = true;
-    for (let next = this.#inputs.shift(); next !== undefined; next = this.#inputs.shift()) {
+    this.#queuedInputs.push(input);
+    if (this.#isStepping) return;
+    this.#isStepping = true;
+    for (
+      let next = this.#queuedInputs.shift();
+      next !== undefined;
+      next = this.#queuedInputs.shift()
+    ) {
       const nowUs = this.#currentContext.nowUs();
       for (const effect of this.#raft.step({ ...next, nowUs })) this.#begin(effect);
     }
-    this.#stepping = false;
+    this.#isStepping = false;
   }
 
   get #currentContext(): ReplicaContext {
@@ -392,14 +404,14 @@ class Replica {
       case 'verifySnapshot':
         return readOrVerifySnapshot(this.#options.log.log, effect, this.#currentContext);
       case 'setTimer':
-        return this.#currentContext.setTimer(effect.id, effect.atUs, TIMERS[effect.id]);
+        return this.#currentContext.setTimer(effect.id, effect.atUs, TIMER_MESSAGES[effect.id]);
       case 'cancelTimer':
         return this.#currentContext.cancelTimer(effect.id);
       case 'proposed':
-        if (effect.requestId !== RECONFIGURATION_REQUEST) this.#batch.accepted(effect.requestId);
+        if (effect.requestId !== RECONFIGURATION_REQUEST_ID) this.#batch.accepted(effect.requestId);
         return;
       case 'proposalRejected':
-        if (effect.requestId === RECONFIGURATION_REQUEST) return;
+        if (effect.requestId === RECONFIGURATION_REQUEST_ID) return;
         return this.#batch.rejected(effect.requestId, effect.code);
       case 'readReady': {
         const { requestId, index, guarantee } = effect;
@@ -412,7 +424,7 @@ class Replica {
       case 'configurationChanged':
         return this.#reportStatus();
       case 'transferEnded':
-        return this.#transfer.ended(this.#nameOf(effect.to), effect.ok, effect.reason);
+        return this.#leadershipTransfer.ended(this.#nameOf(effect.to), effect.ok, effect.reason);
       case 'halted':
         return this.#onHalted(effect.reason);
     }
@@ -441,11 +453,11 @@ class Replica {
   }
 
   #nameOf(id: number): string {
-    return this.#view.hostOf(id) ?? `replica ${id}`;
+    return this.#statusReporter.hostOf(id) ?? `replica ${id}`;
   }
 
   #leaderName(): string | null {
-    return this.#leader === null ? null : this.#view.hostOf(this.#leader);
+    return this.#leader === null ? null : this.#statusReporter.hostOf(this.#leader);
   }
 
   // ---- the application ----------------------------------------------------------------------------
@@ -468,7 +480,7 @@ class Replica {
     if (this.#phase === 'running' && this.#retirement.applied()) this.#reportStatus();
     if (this.#reconfigurer?.takeChange() !== true) return;
     this.#scheduleReconfiguration();
-    this.#sendHostNumbers(this.#numbers.members());
+    this.#sendHostNumbers(this.#replicaNumbers.members());
   }
 
   // ---- configuration changes --------------------------------------------------------------------
@@ -479,14 +491,14 @@ class Replica {
   }
 
   #reconfigure(context: ReplicaContext): void {
-    const { input = null, againUs = null } =
+    const { input = null, nextCheckUs = null } =
       this.#reconfigurer?.planNextStep(context.nowUs()) ?? {};
     if (input !== null) this.#step(input);
-    if (againUs !== null) context.setTimer('seats', againUs, { type: 'seats' });
+    if (nextCheckUs !== null) context.setTimer('seats', nextCheckUs, { type: 'seats' });
   }
 
   #sendHostNumbers(peers: readonly string[]): void {
-    const hostsMessage = this.#numbers.buildHostsMessage(
+    const hostsMessage = this.#replicaNumbers.buildHostsMessage(
       this.#options.group,
       this.#machine.appliedIndex,
     );
@@ -500,18 +512,18 @@ class Replica {
   /** After each message, schedules a flush if output is ready, and a tick if requests wait. */
   #plan(context: ReplicaContext): void {
     const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
-    if ((isReady || this.#outbox.holds || this.#feed.hasNewEntries) && !this.#flushAsked) {
-      this.#flushAsked = true;
-      const done = context.completion<void>(() => FLUSH);
+    if ((isReady || this.#outbox.holds || this.#feed.hasNewEntries) && !this.#isFlushQueued) {
+      this.#isFlushQueued = true;
+      const done = context.completion<void>(() => FLUSH_MESSAGE);
       context.effect(() => done(succeeded(undefined)));
     }
-    if (this.#ticking || (this.#proposals.count === 0 && this.#reads.count === 0)) return;
-    this.#ticking = true;
-    context.setTimer('tick', context.nowUs() + TICK_US, { type: 'tick' });
+    if (this.#isTickScheduled || (this.#proposals.count === 0 && this.#reads.count === 0)) return;
+    this.#isTickScheduled = true;
+    context.setTimer('tick', context.nowUs() + TIMEOUT_POLL_INTERVAL_US, { type: 'tick' });
   }
 
   #flush(context: ReplicaContext): void {
-    this.#flushAsked = false;
+    this.#isFlushQueued = false;
     if (this.#leader !== null) this.#sendOwn(this.#leader, this.#proposals.take(context.nowUs()));
     if (this.#batch.count > 0) this.#proposeBatch();
     this.#outbox.release();
@@ -541,16 +553,16 @@ class Replica {
     )) {
       this.#sendTo(leader, envelope);
     }
-    if (commands.length > 0) this.#step(WAKE);
+    if (commands.length > 0) this.#step(WAKE_INPUT);
   }
 
   #sendTo(id: number, envelope: dwcp.IEnvelope): void {
-    const host = this.#view.hostOf(id);
+    const host = this.#statusReporter.hostOf(id);
     if (host !== null) this.#options.send(host, envelope);
   }
 
   #tick(context: ReplicaContext): void {
-    this.#ticking = false;
+    this.#isTickScheduled = false;
     const nowUs = context.nowUs();
     const error = (): DwcpError => noQuorumError(this.#status(context));
     this.#proposals.expire(nowUs, error);
@@ -562,7 +574,7 @@ class Replica {
 
   #status(context: ReplicaContext): ReplicaStatus {
     const raft = this.#raft.status();
-    const status = this.#view.status(raft, this.#phase, this.#proposals, context.nowUs());
+    const status = this.#statusReporter.status(raft, this.#phase, this.#proposals, context.nowUs());
     const problem = this.#haltReason ?? status.problem;
     return { ...status, ...this.#retirement.status(raft), problem };
   }
@@ -591,6 +603,6 @@ class Replica {
   #answerAll(error: DwcpError): void {
     this.#proposals.close(error);
     this.#reads.close(error);
-    this.#transfer.close(error);
+    this.#leadershipTransfer.close(error);
   }
 }

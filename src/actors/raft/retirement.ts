@@ -14,21 +14,21 @@ export class ReplicaRetirement {
   readonly #options: ReplicaOptions;
   readonly #status: () => RaftStatus;
   /** The voters of the last committed configuration that was seen here. */
-  #voters: ReadonlySet<number>;
-  #isReleased = false;
-  #isUncommitted = false;
+  #lastCommittedVoters: ReadonlySet<number>;
+  #mayShutDown = false;
+  #isConfigUncommitted = false;
 
   constructor(options: ReplicaOptions, status: () => RaftStatus) {
     this.#options = options;
     this.#status = status;
-    this.#voters = options.log.restored.snapshot.configuration.voters;
+    this.#lastCommittedVoters = options.log.restored.snapshot.configuration.voters;
   }
 
   /** The fields of the replica's status that concern its removal. */
   status(raft: RaftStatus): Pick<ReplicaStatus, 'vote' | 'isReconfiguring'> {
-    this.#isUncommitted = raft.configurationIndex > raft.commitIndex;
-    const isReconfiguring = this.#isUncommitted || isJoint(raft.configuration);
-    const vote = this.#isReleased
+    this.#isConfigUncommitted = raft.configurationIndex > raft.commitIndex;
+    const isReconfiguring = this.#isConfigUncommitted || isJoint(raft.configuration);
+    const vote = this.#mayShutDown
       ? 'released'
       : isRemovalCommitted(raft, raft.id)
         ? 'none'
@@ -41,12 +41,12 @@ export class ReplicaRetirement {
    * committed, so that this replica's status has changed.
    */
   applied(): boolean {
-    if (!this.#isUncommitted) return false;
+    if (!this.#isConfigUncommitted) return false;
     const raft = this.#status();
     if (raft.configurationIndex > raft.commitIndex) return false;
     const { voters, votersOutgoing } = raft.configuration;
-    for (const id of this.#voters) this.release(id);
-    this.#voters = new Set([...voters, ...votersOutgoing]);
+    for (const id of this.#lastCommittedVoters) this.release(id);
+    this.#lastCommittedVoters = new Set([...voters, ...votersOutgoing]);
     return true;
   }
 
@@ -69,10 +69,10 @@ export class ReplicaRetirement {
    * replica may now shut down. If a leader is known, only the leader's notice counts.
    */
   onReleaseNotice(from: number, { released }: dwcp.IRaftHosts): boolean {
-    if (!released || this.#isReleased) return false;
+    if (!released || this.#mayShutDown) return false;
     const { id, leader } = this.#status();
-    this.#isReleased = released === id && (leader ?? from) === from;
-    return this.#isReleased;
+    this.#mayShutDown = released === id && (leader ?? from) === from;
+    return this.#mayShutDown;
   }
 }
 

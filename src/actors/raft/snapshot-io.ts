@@ -12,15 +12,15 @@ import type { SnapshotMetadata } from './machine.ts';
 import type { ReplicaMessage } from './messages.ts';
 import type { ReplicaOptions } from './options.ts';
 
-type Store = Pick<ReplicaOptions, 'log' | 'digest'>;
+type SnapshotStore = Pick<ReplicaOptions, 'log' | 'digest'>;
 
 export function saveSnapshot(
-  store: Store,
-  at: SnapshotMetadata,
+  store: SnapshotStore,
+  metadata: SnapshotMetadata,
   parts: readonly Uint8Array[],
   context: ActorContext<ReplicaMessage>,
 ): void {
-  const { index } = at;
+  const { index } = metadata;
   const done = context.completion<Pick<Snapshot, 'sizeBytes' | 'digest'>>((outcome) => ({
     type: 'input',
     input: outcome.ok
@@ -29,14 +29,14 @@ export function saveSnapshot(
   }));
   joinAndHash(store.digest, parts, ({ data, digest }) => {
     const snapshotInfo = { sizeBytes: data.length, digest };
-    store.log.log.saveSnapshot({ ...at, ...snapshotInfo }, data, (saved) =>
+    store.log.log.saveSnapshot({ ...metadata, ...snapshotInfo }, data, (saved) =>
       done(saved.ok ? succeeded(snapshotInfo) : saved),
     );
   });
 }
 
 export function loadSnapshot(
-  store: Store,
+  store: SnapshotStore,
   snapshot: Snapshot,
   context: ActorContext<ReplicaMessage>,
 ): void {

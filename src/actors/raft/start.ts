@@ -39,9 +39,9 @@ export function startReplica(options: StartReplicaOptions): Promise<StartedRepli
   const self = options.identity.nodeId;
   return startStandalone(options, async ({ host, disk, links, members }) => {
     const numbers = initialVoterNumbers(members);
-    const owner = { group: options.group, replica: numbers.get(self) ?? 0 };
+    const logIdentity = { group: options.group, replica: numbers.get(self) ?? 0 };
     const log = await toPromise<OpenedRaftLog>((done) =>
-      openRaftLog(disk, owner, founder(numbers.values()), sha256Hex, done),
+      openRaftLog(disk, logIdentity, founder(numbers.values()), sha256Hex, done),
     );
     return spawnReplica(host, {
       ...options,

@@ -12,7 +12,7 @@ import type { ReplicaOptions } from './options.ts';
  */
 const SILENCE_MAX_ELECTION_TIMEOUTS = 8;
 
-export class ReplicaView {
+export class ReplicaStatusReporter {
   readonly #options: ReplicaOptions;
   readonly #numbers: ReplicaNumbers;
   readonly #lastContactUs = new Map<string, number>();
@@ -45,14 +45,16 @@ export class ReplicaView {
   ): ReplicaStatus {
     const { group, self } = this.#options;
     const { configuration, leader } = raft;
-    const named = (ids: Iterable<number>): readonly string[] =>
+    const hostNamesOf = (ids: Iterable<number>): readonly string[] =>
       [...new Set(ids)].map((id) => this.hostOf(id) ?? `replica ${id}`).sort();
-    const voterNames = named([...configuration.voters, ...configuration.votersOutgoing]);
+    const voterNames = hostNamesOf([...configuration.voters, ...configuration.votersOutgoing]);
     // In joint consensus the old voters still need a majority of their own. A new voter cannot stand
     // in for one of them yet, so it is not shown.
-    const voters = isJoint(configuration) ? named(configuration.votersOutgoing) : voterNames;
-    const asks = phase === 'running' && (leader === null || raft.role === 'leader');
-    const missing = asks ? voterNames.filter((host) => this.#isMissing(host, nowUs)) : [];
+    const voters = isJoint(configuration) ? hostNamesOf(configuration.votersOutgoing) : voterNames;
+    const contactsAllVoters = phase === 'running' && (leader === null || raft.role === 'leader');
+    const missing = contactsAllVoters
+      ? voterNames.filter((host) => this.#isMissing(host, nowUs))
+      : [];
     return {
       group,
       self,

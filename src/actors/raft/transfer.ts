@@ -1,7 +1,7 @@
 /** Tracks the one leadership transfer in progress, and reports its outcome to the requester. */
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 
-export class ReplicaTransfer {
+export class LeadershipTransfer {
   #done: Completion<void> | null = null;
 
   /** Returns false, after failing `done`, if a transfer cannot start now. */

@@ -13,7 +13,14 @@ import type {
 } from '../../protocols/raft/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type ForwardRejection, REJECTION_TO_WIRE, type RejectedProposal } from './wire.ts';
-import { check, digest, integer, NUMBER_MAX, position, problem } from './wire-fields.ts';
+import {
+  invalidMessageError,
+  requireDigest,
+  requireInteger,
+  requireLogPosition,
+  requireValid,
+  WIRE_INTEGER_MAX,
+} from './wire-fields.ts';
 
 export type RaftPayload =
   | { readonly type: 'message'; readonly message: Message }
@@ -36,11 +43,11 @@ export interface RaftAddress {
 }
 
 const MEMBERS_MAX = 1024;
-const ITEMS_MAX = 65_536;
+const ITEMS_PER_MESSAGE_MAX = 65_536;
 const SNAPSHOT_BYTES_MAX = 2 ** 40;
 /** The size limit of a snapshot for a non-voting follower, which buffers it in memory. */
-const FOLLOWED_BYTES_MAX = 256 << 20;
-const GROUP = /^[A-Za-z0-9._-]{1,64}$/;
+const FEED_SNAPSHOT_BYTES_MAX = 256 << 20;
+const GROUP_NAME_PATTERN = /^[A-Za-z0-9._-]{1,64}$/;
 
 /** Null for an envelope without a Raft payload, and `ERR_DWCP_PROTOCOL` for an invalid one. */
 export function decodeRaft(
@@ -75,17 +82,17 @@ function decode(envelope: dwcp.IEnvelope, address: RaftAddress): RaftPayload | n
 
 function checkGroup(group: string | null | undefined, address: RaftAddress): void {
   const what = (): string => `a message for another cluster, "${String(group).slice(0, 64)}"`;
-  check(group === address.group, what);
+  requireValid(group === address.group, what);
 }
 
 function decodeMessage(wire: dwcp.IRaftMessage, address: RaftAddress): Message {
-  const from = integer(wire.from, 'from', 1);
-  const to = integer(wire.to, 'to', 1);
-  check(from === address.peer, () => `a message that claims to be from replica ${from}`);
-  check(to === address.self, () => `a message for replica ${to}`);
+  const from = requireInteger(wire.from, 'from', 1);
+  const to = requireInteger(wire.to, 'to', 1);
+  requireValid(from === address.peer, () => `a message that claims to be from replica ${from}`);
+  requireValid(to === address.self, () => `a message for replica ${to}`);
   // Term 0 is valid only in a refused pre-vote, from a replica that has seen no election yet.
   const isRefusal = wire.preVoteReply != null && wire.preVoteReply.granted !== true;
-  const term = integer(wire.term, 'term', isRefusal ? 0 : 1);
+  const term = requireInteger(wire.term, 'term', isRefusal ? 0 : 1);
   return decodeBody(wire, { from, to, term });
 }
 
@@ -95,92 +102,95 @@ interface MessageHeader {
   readonly term: number;
 }
 
-function decodeBody(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message {
+function decodeBody(wire: dwcp.IRaftMessage, header: MessageHeader): Message {
   const { appendRequest, appendReply, heartbeat, heartbeatReply, isResting } = wire;
-  if (appendRequest) return decodeAppend(appendRequest, addressed);
-  if (appendReply) return decodeAppendReply(appendReply, addressed);
+  if (appendRequest) return decodeAppend(appendRequest, header);
+  if (appendReply) return decodeAppendReply(appendReply, header);
   if (heartbeat) {
-    const commit = integer(heartbeat.commit, 'commit');
-    const round = integer(heartbeat.round, 'round');
-    const restUs = integer(heartbeat.restUs, 'restUs');
-    return { type: 'heartbeat', ...addressed, commit, round, ...(restUs > 0 && { restUs }) };
+    const commit = requireInteger(heartbeat.commit, 'commit');
+    const round = requireInteger(heartbeat.round, 'round');
+    const restUs = requireInteger(heartbeat.restUs, 'restUs');
+    return { type: 'heartbeat', ...header, commit, round, ...(restUs > 0 && { restUs }) };
   }
   if (heartbeatReply != null) {
-    const round = integer(heartbeatReply, 'round');
-    return { type: 'heartbeatReply', ...addressed, round, ...(isResting != null && { isResting }) };
+    const round = requireInteger(heartbeatReply, 'round');
+    return { type: 'heartbeatReply', ...header, round, ...(isResting != null && { isResting }) };
   }
-  return decodeElection(wire, addressed) ?? decodeSnapshotting(wire, addressed);
+  return decodeElection(wire, header) ?? decodeSnapshotMessage(wire, header);
 }
 
-function decodeElection(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message | null {
+function decodeElection(wire: dwcp.IRaftMessage, header: MessageHeader): Message | null {
   const { preVoteRequest, preVoteReply, voteRequest, voteReply } = wire;
   if (preVoteRequest) {
-    const { index: lastIndex, term: lastTerm } = position(preVoteRequest, addressed.term);
-    return { type: 'preVoteRequest', ...addressed, lastIndex, lastTerm };
+    const { index: lastIndex, term: lastTerm } = requireLogPosition(preVoteRequest, header.term);
+    return { type: 'preVoteRequest', ...header, lastIndex, lastTerm };
   }
   if (preVoteReply) {
     const { granted, damaged } = preVoteReply;
     return {
       type: 'preVoteReply',
-      ...addressed,
+      ...header,
       granted: granted ?? false,
       damaged: damaged ?? false,
     };
   }
   if (voteRequest) {
-    const { index: lastIndex, term: lastTerm } = position(voteRequest.last, addressed.term);
+    const { index: lastIndex, term: lastTerm } = requireLogPosition(voteRequest.last, header.term);
     const transfer = voteRequest.transfer ?? false;
     const unanimous = voteRequest.unanimous ?? false;
-    return { type: 'voteRequest', ...addressed, lastIndex, lastTerm, transfer, unanimous };
+    return { type: 'voteRequest', ...header, lastIndex, lastTerm, transfer, unanimous };
   }
-  if (voteReply != null) return { type: 'voteReply', ...addressed, granted: voteReply };
-  if (wire.timeoutNow) return { type: 'timeoutNow', ...addressed };
+  if (voteReply != null) return { type: 'voteReply', ...header, granted: voteReply };
+  if (wire.timeoutNow) return { type: 'timeoutNow', ...header };
   return null;
 }
 
-function decodeSnapshotting(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message {
+function decodeSnapshotMessage(wire: dwcp.IRaftMessage, header: MessageHeader): Message {
   const { snapshotOffer, snapshotChunk, snapshotReply } = wire;
   if (snapshotOffer) {
-    const snapshot = decodeSnapshot(snapshotOffer.snapshot, addressed.term);
+    const snapshot = decodeSnapshot(snapshotOffer.snapshot, header.term);
     return {
       type: 'snapshotOffer',
-      ...addressed,
+      ...header,
       snapshot,
-      round: integer(snapshotOffer.round, 'round'),
+      round: requireInteger(snapshotOffer.round, 'round'),
     };
   }
   if (snapshotChunk) {
-    const snapshot = decodeSnapshot(snapshotChunk.snapshot, addressed.term);
-    const offset = integer(snapshotChunk.offset, 'offset');
+    const snapshot = decodeSnapshot(snapshotChunk.snapshot, header.term);
+    const offset = requireInteger(snapshotChunk.offset, 'offset');
     const data = snapshotChunk.data ?? new Uint8Array();
-    const isInside = offset + data.length <= snapshot.sizeBytes;
-    check(isInside && data.length > 0, () => `a chunk of ${data.length} bytes at ${offset}`);
-    const round = integer(snapshotChunk.round, 'round');
-    return { type: 'snapshotChunk', ...addressed, snapshot, offset, data, round };
+    const fitsInSnapshot = offset + data.length <= snapshot.sizeBytes;
+    requireValid(
+      fitsInSnapshot && data.length > 0,
+      () => `a chunk of ${data.length} bytes at ${offset}`,
+    );
+    const round = requireInteger(snapshotChunk.round, 'round');
+    return { type: 'snapshotChunk', ...header, snapshot, offset, data, round };
   }
   if (snapshotReply) {
     return {
       type: 'snapshotReply',
-      ...addressed,
-      round: integer(snapshotReply.round, 'round'),
-      index: integer(snapshotReply.index, 'index', 1),
-      digest: digest(snapshotReply.digest),
-      receivedBytes: integer(snapshotReply.receivedBytes, 'receivedBytes'),
+      ...header,
+      round: requireInteger(snapshotReply.round, 'round'),
+      index: requireInteger(snapshotReply.index, 'index', 1),
+      digest: requireDigest(snapshotReply.digest),
+      receivedBytes: requireInteger(snapshotReply.receivedBytes, 'receivedBytes'),
       installed: snapshotReply.installed ?? false,
     };
   }
-  return decodeReadIndex(wire, addressed);
+  return decodeReadIndex(wire, header);
 }
 
-function decodeReadIndex(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message {
+function decodeReadIndex(wire: dwcp.IRaftMessage, header: MessageHeader): Message {
   const { readIndexRequest: request, readIndexReply: reply } = wire;
   const readIndexFields = request ?? reply;
-  if (readIndexFields == null) throw problem('a message of an unknown type');
-  const incarnation = integer(readIndexFields.incarnation, 'incarnation');
-  const requestId = integer(readIndexFields.requestId, 'requestId');
-  if (request) return { type: 'readIndexRequest', ...addressed, incarnation, requestId };
-  const index = reply?.index == null ? null : integer(reply.index, 'index');
-  return { type: 'readIndexReply', ...addressed, incarnation, requestId, index };
+  if (readIndexFields == null) throw invalidMessageError('a message of an unknown type');
+  const incarnation = requireInteger(readIndexFields.incarnation, 'incarnation');
+  const requestId = requireInteger(readIndexFields.requestId, 'requestId');
+  if (request) return { type: 'readIndexRequest', ...header, incarnation, requestId };
+  const index = reply?.index == null ? null : requireInteger(reply.index, 'index');
+  return { type: 'readIndexReply', ...header, incarnation, requestId, index };
 }
 
 /** The data that a voter sends to a non-voting follower. */
@@ -196,21 +206,21 @@ export type FeedData =
   | { readonly type: 'founders'; readonly founders: readonly string[] }
   | { readonly type: 'nothing' };
 
-export interface FollowedHeader {
+export interface FeedHeader {
   readonly group: string;
   readonly leader: string | null;
   readonly term: number;
   readonly commit: number;
 }
 
-export function decodeFollowed(
+export function decodeFeedMessage(
   wire: dwcp.IRaftFollowed,
-): Outcome<{ readonly header: FollowedHeader; readonly followed: FeedData }> {
+): Outcome<{ readonly header: FeedHeader; readonly followed: FeedData }> {
   try {
-    const term = integer(wire.term, 'term');
-    const commit = integer(wire.commit, 'commit');
+    const term = requireInteger(wire.term, 'term');
+    const commit = requireInteger(wire.commit, 'commit');
     const { group = '', leader } = wire;
-    check(GROUP.test(group ?? ''), () => 'an invalid cluster name');
+    requireValid(GROUP_NAME_PATTERN.test(group ?? ''), () => 'an invalid cluster name');
     const header = { group: group ?? '', leader: leader || null, term, commit };
     return succeeded({ header, followed: decodeFeedUpdate(wire, term) });
   } catch (error) {
@@ -221,42 +231,45 @@ export function decodeFollowed(
 
 function decodeFeedUpdate(wire: dwcp.IRaftFollowed, term: number): FeedData {
   const { entries, state, founders: initialVoters = [] } = wire;
-  check((initialVoters?.length ?? 0) <= MEMBERS_MAX, () => 'too many initial voters');
+  requireValid((initialVoters?.length ?? 0) <= MEMBERS_MAX, () => 'too many initial voters');
   if (initialVoters && initialVoters.length > 0)
     return { type: 'founders', founders: initialVoters };
   if (entries) {
-    const index = integer(entries.previousIndex, 'index');
+    const index = requireInteger(entries.previousIndex, 'index');
     const previous = { index, term: 0 };
     return { type: 'entries', entries: decodeEntries(entries.entries ?? [], previous, term) };
   }
   if (!state) return { type: 'nothing' };
-  const sizeBytes = integer(state.sizeBytes, 'sizeBytes', 1);
-  check(sizeBytes <= FOLLOWED_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
-  const offset = integer(state.offset, 'offset');
+  const sizeBytes = requireInteger(state.sizeBytes, 'sizeBytes', 1);
+  requireValid(sizeBytes <= FEED_SNAPSHOT_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
+  const offset = requireInteger(state.offset, 'offset');
   const data = state.data ?? new Uint8Array();
-  check(offset + data.length <= sizeBytes, () => `a chunk of ${data.length} bytes at ${offset}`);
-  const index = integer(state.index, 'index', 1);
+  requireValid(
+    offset + data.length <= sizeBytes,
+    () => `a chunk of ${data.length} bytes at ${offset}`,
+  );
+  const index = requireInteger(state.index, 'index', 1);
   const snapshot = {
     index,
     term,
     configuration: EMPTY_CONFIGURATION,
     sizeBytes,
-    digest: digest(state.digest),
+    digest: requireDigest(state.digest),
   };
   return { type: 'state', snapshot, offset, data };
 }
 
-function decodeAppend(wire: dwcp.IRaftAppendRequest, addressed: MessageHeader): Message {
-  const previous = position(wire.previous, addressed.term);
-  const entries = decodeEntries(wire.entries ?? [], previous, addressed.term);
+function decodeAppend(wire: dwcp.IRaftAppendRequest, header: MessageHeader): Message {
+  const previous = requireLogPosition(wire.previous, header.term);
+  const entries = decodeEntries(wire.entries ?? [], previous, header.term);
   return {
     type: 'appendRequest',
-    ...addressed,
+    ...header,
     previousIndex: previous.index,
     previousTerm: previous.term,
     entries,
-    commit: integer(wire.commit, 'commit'),
-    round: integer(wire.round, 'round'),
+    commit: requireInteger(wire.commit, 'commit'),
+    round: requireInteger(wire.round, 'round'),
   };
 }
 
@@ -265,17 +278,17 @@ function decodeEntries(
   previous: { readonly index: number; readonly term: number },
   termMax: number,
 ): readonly Entry[] {
-  check(wire.length <= ITEMS_MAX, () => `${wire.length} entries in one message`);
+  requireValid(wire.length <= ITEMS_PER_MESSAGE_MAX, () => `${wire.length} entries in one message`);
   const entries: Entry[] = [];
-  let { index, term: newest } = previous;
+  let { index, term: previousTerm } = previous;
   for (const entry of wire) {
     index += 1;
-    const term = integer(entry.term, 'term of an entry', 1);
-    check(term >= newest && term <= termMax, () => `an entry of term ${term}`);
-    newest = term;
+    const term = requireInteger(entry.term, 'term of an entry', 1);
+    requireValid(term >= previousTerm && term <= termMax, () => `an entry of term ${term}`);
+    previousTerm = term;
     entries.push(decodeEntry(entry, index, term));
   }
-  check(index <= NUMBER_MAX, () => `an entry at ${index}`);
+  requireValid(index <= WIRE_INTEGER_MAX, () => `an entry at ${index}`);
   return entries;
 }
 
@@ -286,63 +299,69 @@ function decodeEntry(wire: dwcp.IRaftEntry, index: number, term: number): Entry 
   return { kind: 'configuration', index, term, configuration: decodeConfiguration(configuration) };
 }
 
-function decodeAppendReply(wire: dwcp.IRaftAppendReply, addressed: MessageHeader): Message {
-  const round = integer(wire.round, 'round');
-  const matchIndex = wire.matchIndex == null ? null : integer(wire.matchIndex, 'matchIndex');
+function decodeAppendReply(wire: dwcp.IRaftAppendReply, header: MessageHeader): Message {
+  const round = requireInteger(wire.round, 'round');
+  const matchIndex = wire.matchIndex == null ? null : requireInteger(wire.matchIndex, 'matchIndex');
   const refusal = wire.refused ?? null;
-  check(matchIndex === null || refusal === null, () => 'a reply that both accepts and rejects');
+  requireValid(
+    matchIndex === null || refusal === null,
+    () => 'a reply that both accepts and rejects',
+  );
   if (refusal === null) {
-    return { type: 'appendReply', ...addressed, round, matchIndex, refused: null };
+    return { type: 'appendReply', ...header, round, matchIndex, refused: null };
   }
   const refused = {
-    previousIndex: integer(refusal.previousIndex, 'previousIndex'),
-    hintIndex: integer(refusal.hint?.index, 'hint'),
-    hintTerm: integer(refusal.hint?.term, 'hint'),
+    previousIndex: requireInteger(refusal.previousIndex, 'previousIndex'),
+    hintIndex: requireInteger(refusal.hint?.index, 'hint'),
+    hintTerm: requireInteger(refusal.hint?.term, 'hint'),
     damaged: refusal.damaged ?? false,
   };
-  return { type: 'appendReply', ...addressed, round, matchIndex, refused };
+  return { type: 'appendReply', ...header, round, matchIndex, refused };
 }
 
 function decodeSnapshot(
   wire: dwcp.IRaftSnapshot | null | undefined,
   messageTerm: number,
 ): Snapshot {
-  if (wire == null) throw problem('a snapshot without metadata');
-  const { index, term } = position(wire, messageTerm);
-  check(index > 0, () => 'a snapshot at index 0');
-  if (wire.configuration == null) throw problem('a snapshot without a configuration');
+  if (wire == null) throw invalidMessageError('a snapshot without metadata');
+  const { index, term } = requireLogPosition(wire, messageTerm);
+  requireValid(index > 0, () => 'a snapshot at index 0');
+  if (wire.configuration == null) throw invalidMessageError('a snapshot without a configuration');
   const configuration = decodeConfiguration(wire.configuration);
-  const sizeBytes = integer(wire.sizeBytes, 'sizeBytes', 1);
-  check(sizeBytes <= SNAPSHOT_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
-  return { index, term, configuration, sizeBytes, digest: digest(wire.digest) };
+  const sizeBytes = requireInteger(wire.sizeBytes, 'sizeBytes', 1);
+  requireValid(sizeBytes <= SNAPSHOT_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
+  return { index, term, configuration, sizeBytes, digest: requireDigest(wire.digest) };
 }
 
 function decodeConfiguration(wire: dwcp.IRaftConfiguration): Configuration {
-  const voters = members(wire.voters);
+  const voters = decodeMemberIds(wire.voters);
   // An empty voter set would make every quorum check succeed.
-  check(voters.size > 0, () => 'a configuration without voters');
+  requireValid(voters.size > 0, () => 'a configuration without voters');
   return {
     voters,
-    votersOutgoing: members(wire.votersOutgoing),
-    learners: members(wire.learners),
-    learnersNext: members(wire.learnersNext),
+    votersOutgoing: decodeMemberIds(wire.votersOutgoing),
+    learners: decodeMemberIds(wire.learners),
+    learnersNext: decodeMemberIds(wire.learnersNext),
     autoLeave: wire.autoLeave ?? false,
   };
 }
 
-function members(ids: readonly number[] | null | undefined): ReadonlySet<number> {
+function decodeMemberIds(ids: readonly number[] | null | undefined): ReadonlySet<number> {
   const list = ids ?? [];
-  check(list.length <= MEMBERS_MAX, () => `a configuration of ${list.length} members`);
-  const set = new Set(list.map((id) => integer(id, 'member', 1)));
-  check(set.size === list.length, () => 'a configuration with a duplicate member');
+  requireValid(list.length <= MEMBERS_MAX, () => `a configuration of ${list.length} members`);
+  const set = new Set(list.map((id) => requireInteger(id, 'member', 1)));
+  requireValid(set.size === list.length, () => 'a configuration with a duplicate member');
   return set;
 }
 
 function decodeProposals(wire: dwcp.IRaftProposals): readonly Command[] {
   const proposals = wire.proposals ?? [];
-  check(proposals.length <= ITEMS_MAX, () => `${proposals.length} proposals in one message`);
+  requireValid(
+    proposals.length <= ITEMS_PER_MESSAGE_MAX,
+    () => `${proposals.length} proposals in one message`,
+  );
   return proposals.map(({ requestId, data }) => ({
-    requestId: integer(requestId, 'requestId'),
+    requestId: requireInteger(requestId, 'requestId'),
     data: data ?? new Uint8Array(),
   }));
 }
@@ -356,13 +375,16 @@ const REJECTION_FROM_WIRE: ReadonlyMap<number, ForwardRejection> = new Map(
 
 function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
   const list = wire.rejections ?? [];
-  check(list.length <= ITEMS_MAX, () => `${list.length} rejections in one message`);
+  requireValid(
+    list.length <= ITEMS_PER_MESSAGE_MAX,
+    () => `${list.length} rejections in one message`,
+  );
   const rejections = list.map((rejection) => {
-    const requestId = integer(rejection.requestId, 'requestId');
+    const requestId = requireInteger(rejection.requestId, 'requestId');
     // An unknown code from a newer release still means that the command was not appended.
     const code = REJECTION_FROM_WIRE.get(rejection.code ?? 0) ?? 'uncommittedLimit';
     return { requestId, code };
   });
-  const leader = integer(wire.leader, 'leader');
+  const leader = requireInteger(wire.leader, 'leader');
   return { type: 'rejections', leader: leader === 0 ? null : leader, rejections };
 }

@@ -63,7 +63,7 @@ export function encodeRejections(
 
 export function encodeRaftMessage(group: string, message: Message): dwcp.IEnvelope {
   const path = replicaPath(group);
-  const raftMessage: dwcp.IRaftMessage = bodyOf(message);
+  const raftMessage: dwcp.IRaftMessage = bodyToWire(message);
   raftMessage.group = group;
   raftMessage.from = message.from;
   raftMessage.to = message.to;
@@ -71,10 +71,10 @@ export function encodeRaftMessage(group: string, message: Message): dwcp.IEnvelo
   return { from: path, to: path, raftMessage };
 }
 
-function bodyOf(message: Message): dwcp.IRaftMessage {
+function bodyToWire(message: Message): dwcp.IRaftMessage {
   switch (message.type) {
     case 'appendRequest':
-      return { appendRequest: appendRequest(message) };
+      return { appendRequest: appendRequestToWire(message) };
     case 'appendReply': {
       const { round, matchIndex, refused } = message;
       if (refused === null) return { appendReply: { round, matchIndex } };
@@ -101,11 +101,11 @@ function bodyOf(message: Message): dwcp.IRaftMessage {
       return { voteReply: message.granted };
     case 'snapshotOffer': {
       const { snapshot, round } = message;
-      return { snapshotOffer: { snapshot: snapshotOf(snapshot), round } };
+      return { snapshotOffer: { snapshot: snapshotToWire(snapshot), round } };
     }
     case 'snapshotChunk': {
       const { snapshot, offset, data, round } = message;
-      return { snapshotChunk: { snapshot: snapshotOf(snapshot), offset, data, round } };
+      return { snapshotChunk: { snapshot: snapshotToWire(snapshot), offset, data, round } };
     }
     case 'snapshotReply': {
       const { index, digest, receivedBytes, installed, round } = message;
@@ -126,7 +126,7 @@ function bodyOf(message: Message): dwcp.IRaftMessage {
   }
 }
 
-function appendRequest(message: AppendRequest): dwcp.IRaftAppendRequest {
+function appendRequestToWire(message: AppendRequest): dwcp.IRaftAppendRequest {
   const { previousIndex, previousTerm, commit, round } = message;
   const previous = { index: previousIndex, term: previousTerm };
   return { previous, entries: message.entries.map(entryToWire), commit, round };
@@ -136,20 +136,20 @@ export function entryToWire(entry: Entry): dwcp.IRaftEntry {
   const { term } = entry;
   if (entry.kind === 'command') return { term, command: entry.data };
   if (entry.kind === 'noop') return { term };
-  return { term, configuration: configurationOf(entry.configuration) };
+  return { term, configuration: configurationToWire(entry.configuration) };
 }
 
-function snapshotOf({ index, term, configuration, sizeBytes, digest }: Snapshot): {
+function snapshotToWire({ index, term, configuration, sizeBytes, digest }: Snapshot): {
   index: number;
   term: number;
   configuration: dwcp.IRaftConfiguration;
   sizeBytes: number;
   digest: string;
 } {
-  return { index, term, configuration: configurationOf(configuration), sizeBytes, digest };
+  return { index, term, configuration: configurationToWire(configuration), sizeBytes, digest };
 }
 
-function configurationOf(configuration: Configuration): dwcp.IRaftConfiguration {
+function configurationToWire(configuration: Configuration): dwcp.IRaftConfiguration {
   return {
     voters: [...configuration.voters],
     votersOutgoing: [...configuration.votersOutgoing],

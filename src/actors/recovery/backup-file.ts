@@ -12,11 +12,11 @@ import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
 import { DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
 import { inSlices, mapEach } from '../../util/slices.ts';
 import { call, type Steps } from '../../util/steps.ts';
-import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
-import { RULES } from '../placement/rules-json.ts';
+import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
+import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
 import { vmName } from '../schemas.ts';
-import { currentSpec, type DiskFacts, diskHost } from '../vms/boot-spec.ts';
-import { jsonParts, parseParts } from './json-parts.ts';
+import { type DiskFacts, hostWithCurrentDisks, specWithCurrentImages } from '../vms/boot-spec.ts';
+import { parseJsonParts, stringifyInParts } from './json-parts.ts';
 import { documentsSchema, type SavedDocument } from './saved-documents.ts';
 
 export interface SavedVm {
@@ -33,25 +33,25 @@ export interface BackupContent {
   readonly documents?: readonly SavedDocument[] | undefined;
 }
 
-const FORMAT = 'dwcp backup 1';
+const BACKUP_FORMAT = 'dwcp backup 1';
 /** Older releases refuse this format. They would read the first one, and drop its documents. */
 const FORMAT_WITH_DOCUMENTS = 'dwcp backup 2';
 
 /** The file, its content and the list of VMs. Each VM is below these levels of the JSON. */
-const LEVELS = 3;
+const JSON_OUTLINE_DEPTH = 3;
 
 const vmSchema: z.ZodType<SavedVm> = z.object({
   vm: vmName,
-  definition: DEFINITIONS.schema.nullable(),
-  rules: RULES.schema.nullable(),
+  definition: DEFINITION_DOCUMENT_KIND.schema.nullable(),
+  rules: RULES_DOCUMENT_KIND.schema.nullable(),
 });
-const savedSchema = z.object({
+const backupContentSchema = z.object({
   cluster: z.string().max(64),
   takenAtMs: z.number(),
   vms: z.array(z.unknown()),
   documents: documentsSchema.optional(),
 });
-const fileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
+const backupFileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
 
 /** A backup can have 100 MB, so it is written and read in slices. */
 export interface BackupTools {
@@ -64,27 +64,27 @@ export function* encodeBackup(
   content: BackupContent,
   tools: BackupTools,
 ): Steps<readonly string[]> {
-  const format = content.documents === undefined ? FORMAT : FORMAT_WITH_DOCUMENTS;
+  const format = content.documents === undefined ? BACKUP_FORMAT : FORMAT_WITH_DOCUMENTS;
   const file = { format, sha256: yield* checksum(content, tools), content };
-  const parts = mapEach(jsonParts(file, LEVELS, '  '), (part) => part);
+  const parts = mapEach(stringifyInParts(file, JSON_OUTLINE_DEPTH, '  '), (part) => part);
   return [...(yield* inSlices(tools.clock, parts)), '\n'];
 }
 
 /** Throws a `DwcpError` unless the whole file is sound. */
 export function* decodeBackup(parts: readonly string[], tools: BackupTools): Steps<BackupContent> {
   const [first = '', ...rest] = parts.filter((part) => part !== '');
-  const parsing = parseParts([first.replace(/^\uFEFF/, ''), ...rest], LEVELS);
-  const file = fileSchema.safeParse(yield* inSlices(tools.clock, parsing)).data;
+  const parsing = parseJsonParts([first.replace(/^\uFEFF/, ''), ...rest], JSON_OUTLINE_DEPTH);
+  const file = backupFileSchema.safeParse(yield* inSlices(tools.clock, parsing)).data;
   if (file === undefined) throw unusableBackupError('it is truncated, or is no backup of dwcp');
-  if (file.format !== FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
+  if (file.format !== BACKUP_FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
     throw unusableBackupError('another release of dwcp wrote it');
   }
-  if (!(yield* hasChecksum(file.content ?? null, file.sha256, tools))) {
+  if (!(yield* matchesChecksum(file.content ?? null, file.sha256, tools))) {
     throw unusableBackupError(
       'its checksum does not match, so it was damaged or edited, or a program such as "jq -S" reordered its keys',
     );
   }
-  const saved = validate(savedSchema, file.content, []);
+  const saved = validate(backupContentSchema, file.content, []);
   const vms = mapEach(saved.vms.entries(), ([at, vm]) => validate(vmSchema, vm, ['vms', at]));
   return { ...saved, vms: yield* inSlices(tools.clock, vms) };
 }
@@ -109,8 +109,8 @@ export function portableDefinition(
     const host = homeOf(spec, history) ?? spec.host;
     return { ...rest, spec: { ...spec, host, epoch: 0, currentAt: undefined } };
   }
-  const host = diskHost(vm, definition, facts);
-  const current = outcomeOf(() => currentSpec(vm, definition, host ?? facts.self, facts));
+  const host = hostWithCurrentDisks(vm, definition, facts);
+  const current = outcomeOf(() => specWithCurrentImages(vm, definition, host ?? facts.self, facts));
   // The log cannot name the current files. The operator must check them before confirming anyway.
   if (!current.ok) return { ...rest, spec };
   // A host's own records of images that left later have a higher epoch, and so stop the start.
@@ -120,12 +120,14 @@ export function portableDefinition(
 
 function* checksum(content: unknown, { digest, clock }: BackupTools): Steps<string> {
   const utf8 = new TextEncoder();
-  const encoding = mapEach(jsonParts(content, LEVELS - 1, ''), (part) => utf8.encode(part));
+  const encoding = mapEach(stringifyInParts(content, JSON_OUTLINE_DEPTH - 1, ''), (part) =>
+    utf8.encode(part),
+  );
   const parts = yield* inSlices(clock, encoding);
   return yield* call<string>((done) => hashParts(digest, parts, (sum) => done(succeeded(sum))));
 }
 
-function* hasChecksum(content: unknown, sha256: string, tools: BackupTools): Steps<boolean> {
+function* matchesChecksum(content: unknown, sha256: string, tools: BackupTools): Steps<boolean> {
   try {
     return (yield* checksum(content, tools)) === sha256;
   } catch {

@@ -12,8 +12,8 @@ import { inSlices, mapEach } from '../../util/slices.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
-import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
-import { RULES } from '../placement/rules-json.ts';
+import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
+import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
 import {
   type BackupContent,
   type BackupTools,
@@ -33,9 +33,9 @@ export interface BackupDependencies
   readonly unsafeHosts: () => readonly string[];
 }
 
-type Write = (done: Completion<void>) => void;
+type DeferredWrite = (done: Completion<void>) => void;
 
-const WRITES_AT_ONCE = 32;
+const CONCURRENT_WRITES_MAX = 32;
 /** These failures to restore a VM do not hold up the documents, which have their own quota and drafts. */
 const VM_ONLY_ERROR_CODES: ReadonlySet<string> = new Set(['ERR_DWCP_CONSENT', 'ERR_DWCP_LIMIT']);
 
@@ -45,7 +45,7 @@ export class Backups {
 
   constructor(dependencies: BackupDependencies) {
     this.#dependencies = dependencies;
-    this.#definitions = new Shelf(dependencies, DEFINITIONS);
+    this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
   }
 
   take(done: Completion<Backup>): void {
@@ -76,24 +76,26 @@ export class Backups {
     runPlainSteps(this.#accept(text), (saved) => {
       if (!saved.ok) return done(saved);
       const { machine } = this.#dependencies.applied;
-      const rules = new Shelf(this.#dependencies, RULES);
+      const rules = new Shelf(this.#dependencies, RULES_DOCUMENT_KIND);
       const report = { restored: [] as string[], kept: [] as string[] };
-      const writes: Write[] = [];
+      const writes: DeferredWrite[] = [];
       for (const { vm, definition, rules: vmRules } of saved.value.vms) {
-        const isKept = this.#definitions.document(vm) !== undefined || machine.get(vm) !== null;
-        if (isKept || definition !== null) report[isKept ? 'kept' : 'restored'].push(vm);
-        if (isKept) continue;
+        const existsAlready =
+          this.#definitions.document(vm) !== undefined || machine.get(vm) !== null;
+        if (existsAlready || definition !== null)
+          report[existsAlready ? 'kept' : 'restored'].push(vm);
+        if (existsAlready) continue;
         // The rules go first, because a repeated restore skips a VM that has its definition.
         if (vmRules !== null && rules.document(vm) === undefined)
           writes.push((next) => rules.put(vm, vmRules, next, 'restore'));
         if (definition === null) continue;
-        const marked = { ...definition, unconfirmed: 'restored' } as const;
-        writes.push((next) => this.#putIfAbsent(vm, marked, next));
+        const unconfirmedDefinition = { ...definition, unconfirmed: 'restored' } as const;
+        writes.push((next) => this.#putIfAbsent(vm, unconfirmedDefinition, next));
       }
-      writeAll(writes, WRITES_AT_ONCE, (written) => {
+      writeInBatches(writes, CONCURRENT_WRITES_MAX, (written) => {
         const outcome = written.ok ? succeeded(report) : written;
-        const mayGoOn = written.ok || VM_ONLY_ERROR_CODES.has(written.error.code);
-        if (saved.value.documents === undefined || !mayGoOn) return done(outcome);
+        const mayContinue = written.ok || VM_ONLY_ERROR_CODES.has(written.error.code);
+        if (saved.value.documents === undefined || !mayContinue) return done(outcome);
         assert(documents !== null, 'a host that restores documents runs an embedder');
         this.#restoreDocuments(saved.value.documents, documents, (added) => {
           if (!added.ok) return done(added);
@@ -117,11 +119,13 @@ export class Backups {
         definitions.put(vm, definition && { ...definition, unconfirmed: undefined }, next);
       };
       const writes = vms.map(
-        (vm): Write =>
+        (vm): DeferredWrite =>
           (next) =>
             write(vm, next),
       );
-      writeAll(writes, WRITES_AT_ONCE, (written) => done(written.ok ? succeeded(vms) : written));
+      writeInBatches(writes, CONCURRENT_WRITES_MAX, (written) =>
+        done(written.ok ? succeeded(vms) : written),
+      );
     });
   }
 
@@ -148,14 +152,14 @@ export class Backups {
       !this.#dependencies.applied.machine.collections.byKey.has(keyOf(each));
     const created = new Set<SavedDocument>();
     const writes = saved.filter(isMissing).map(
-      (each): Write =>
+      (each): DeferredWrite =>
         (next) =>
           createDocument(documents, each, (outcome) => {
             if (outcome.ok && outcome.value) created.add(each);
             next(outcome.ok ? succeeded(undefined) : outcome);
           }),
     );
-    writeAll(writes, COLLECTION_LIMITS.writesPerBatch, (written) => {
+    writeInBatches(writes, COLLECTION_LIMITS.writesPerBatch, (written) => {
       if (!written.ok) {
         const missing = saved.filter(isMissing).length;
         if (written.error.code !== 'ERR_DWCP_CONSENT') return done(written);
@@ -180,8 +184,8 @@ export class Backups {
     if (!isCurrent && applied.end().lastIndex === 0) throw noLogCopyError(self);
     const dependencies = { ...this.#dependencies, applied: { machine } };
     const [definitions, rules] = [
-      new Shelf(dependencies, DEFINITIONS),
-      new Shelf(dependencies, RULES),
+      new Shelf(dependencies, DEFINITION_DOCUMENT_KIND),
+      new Shelf(dependencies, RULES_DOCUMENT_KIND),
     ];
     const names = [...new Set([...definitions.names(), ...rules.names()])].sort();
     // The log may advance between two VMs, but a definition and its history are of one moment.
@@ -214,26 +218,30 @@ export class Backups {
     if (!machine.isUpgraded) return upgradeRequiredRefusal('restoring a backup', machine);
     if (hasHadIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));
-    const own = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>
+    const existingVms = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>
       unconfirmed === 'restored' && saved.has(vm) ? [] : vm,
     );
-    const [first] = [...own, ...machine.list().map(({ vm }) => vm)];
+    const [first] = [...existingVms, ...machine.list().map(({ vm }) => vm)];
     return first === undefined ? null : otherClusterError(cluster, first);
   }
 }
 
 /** Under PBFT every write needs other voters, so all are submitted before that is reported. */
-function writeAll(writes: readonly Write[], atOnce: number, done: Completion<void>): void {
-  const batches: (readonly Write[])[] = [];
-  for (let at = 0; at < writes.length; at += atOnce) {
-    batches.push(writes.slice(at, at + atOnce));
+function writeInBatches(
+  writes: readonly DeferredWrite[],
+  batchSize: number,
+  done: Completion<void>,
+): void {
+  const batches: (readonly DeferredWrite[])[] = [];
+  for (let at = 0; at < writes.length; at += batchSize) {
+    batches.push(writes.slice(at, at + batchSize));
   }
-  let unbacked: DwcpError | null = null;
-  const writeBatch = (batch: readonly Write[], next: Completion<void>): void => {
+  let consentError: DwcpError | null = null;
+  const writeBatch = (batch: readonly DeferredWrite[], next: Completion<void>): void => {
     let pendingCount = batch.length;
     let failure: DwcpError | null = null;
     const written: Completion<void> = (outcome) => {
-      if (!outcome.ok && outcome.error.code === 'ERR_DWCP_CONSENT') unbacked ??= outcome.error;
+      if (!outcome.ok && outcome.error.code === 'ERR_DWCP_CONSENT') consentError ??= outcome.error;
       else if (!outcome.ok) failure ??= outcome.error;
       pendingCount -= 1;
       if (pendingCount === 0) next(failure === null ? succeeded(undefined) : failed(failure));
@@ -241,7 +249,7 @@ function writeAll(writes: readonly Write[], atOnce: number, done: Completion<voi
     for (const write of batch) write(written);
   };
   runPlainSteps(callEach(batches, writeBatch), (batchesOutcome) => {
-    const error = batchesOutcome.ok ? unbacked : batchesOutcome.error;
+    const error = batchesOutcome.ok ? consentError : batchesOutcome.error;
     done(error === null ? succeeded(undefined) : failed(error));
   });
 }

@@ -5,7 +5,7 @@ import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { nodeId, operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import type { OpenCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/open-calls.ts';
 import { agentUnavailableError } from '../calls.ts';
 import type { OpenedGroup } from '../era/open.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
@@ -29,7 +29,7 @@ export interface RecoveryDependencies
   readonly members: () => readonly GroupMember[];
 }
 
-const PATH = 'recovery';
+const RECOVERY_ROUTE_PREFIX = 'recovery';
 
 /** Releases before 0.2.0 do not know that a restored VM waits for `vm confirm`. They report 0.1.0, or nothing. */
 export function startsUnconfirmedVms({ isOlder, record }: GroupMember): boolean {
@@ -50,11 +50,12 @@ export class RecoveryCommands {
     this.#recoverer = host.spawn(
       recovererActor({
         ...dependencies,
-        directoryId: boot.cluster.known.directoryId,
-        send: (peer, body) => links.send(peer, { from: PATH, to: PATH, body }),
+        directoryId: boot.cluster.introduction.directoryId,
+        send: (peer, body) =>
+          links.send(peer, { from: RECOVERY_ROUTE_PREFIX, to: RECOVERY_ROUTE_PREFIX, body }),
       }),
     );
-    router.register(PATH, this.#recoverer, 'lose');
+    router.register(RECOVERY_ROUTE_PREFIX, this.#recoverer, 'lose');
     if (boot.isRejoining) host.spawn(rejoinerActor({ ...dependencies, isJoined: boot.isJoined }));
   }
 
@@ -78,7 +79,7 @@ export class RecoveryCommands {
     });
   }
 
-  createFacade(calls: OpenCalls, documents: DwcpNode['documents']): ClusterRecovery {
+  createFacade(calls: PendingCalls, documents: DwcpNode['documents']): ClusterRecovery {
     return {
       recover: (operator, { isDryRun = false } = {}) =>
         calls.begin((done) => this.recover(operator, isDryRun, done)),

@@ -3,10 +3,10 @@
  * below them, such as one VM of a backup, goes through `JSON` in one step.
  */
 import { readJson } from '../../util/input/json.ts';
-import type { Work } from '../../util/slices.ts';
+import type { InterruptibleWork } from '../../util/slices.ts';
 
 /** The parts of `JSON.stringify(value, null, indent)`, where `value` is plain data. */
-export function* jsonParts(
+export function* stringifyInParts(
   value: unknown,
   levels: number,
   indent: string,
@@ -14,17 +14,17 @@ export function* jsonParts(
 ): Generator<string, void> {
   const isList = Array.isArray(value);
   const entries = levels > 0 && isContainer(value) ? Object.entries(value) : [];
-  const present = entries.filter(([, each]) => each !== undefined);
-  if (present.length === 0) {
+  const definedEntries = entries.filter(([, each]) => each !== undefined);
+  if (definedEntries.length === 0) {
     const text = JSON.stringify(value, null, indent);
     return yield indent === '' ? text : text.replaceAll('\n', newline);
   }
-  let before = isList ? '[' : '{';
-  for (const [key, each] of present) {
+  let separator = isList ? '[' : '{';
+  for (const [key, each] of definedEntries) {
     const label = isList ? '' : `${JSON.stringify(key)}:${indent && ' '}`;
-    yield `${before}${newline}${indent}${label}`;
-    yield* jsonParts(each, levels - 1, indent, newline + indent);
-    before = ',';
+    yield `${separator}${newline}${indent}${label}`;
+    yield* stringifyInParts(each, levels - 1, indent, newline + indent);
+    separator = ',';
   }
   yield `${newline}${isList ? ']' : '}'}`;
 }
@@ -33,15 +33,22 @@ export function* jsonParts(
  * Parses the concatenated parts, and returns null unless they are JSON. Each object or array
  * below `levels` is parsed by itself, and has `[INDEX]` in its place in the remaining outline.
  */
-export function* parseParts(parts: Iterable<string>, levels: number): Work<unknown> {
-  const inner: unknown[] = [];
-  const marks = /["\\[\]{}]/g;
-  let [outline, text, depth, isInString, skip] = ['', '', 0, false, 0];
+export function* parseJsonParts(
+  parts: Iterable<string>,
+  levels: number,
+): InterruptibleWork<unknown> {
+  const innerValues: unknown[] = [];
+  const structuralChars = /["\\[\]{}]/g;
+  let [outline, text, depth, isInString, skipChars] = ['', '', 0, false, 0];
   for (const part of parts) {
     let from = 0;
-    let next = skip;
-    for (marks.lastIndex = next; marks.test(part); marks.lastIndex = next) {
-      next = marks.lastIndex;
+    let next = skipChars;
+    for (
+      structuralChars.lastIndex = next;
+      structuralChars.test(part);
+      structuralChars.lastIndex = next
+    ) {
+      next = structuralChars.lastIndex;
       const mark = part[next - 1];
       if (mark === '"') isInString = !isInString;
       else if (mark === '\\') next += 1;
@@ -51,28 +58,29 @@ export function* parseParts(parts: Iterable<string>, levels: number): Work<unkno
         outline += text + part.slice(from, next - 1);
         [text, from] = ['', next - 1];
       } else if (--depth === levels) {
-        inner.push(readJson(text + part.slice(from, next)));
-        if (inner.at(-1) === null) return null;
-        outline += `[${inner.length - 1}]`;
+        innerValues.push(readJson(text + part.slice(from, next)));
+        if (innerValues.at(-1) === null) return null;
+        outline += `[${innerValues.length - 1}]`;
         [text, from] = ['', next];
         yield;
       }
     }
     // The character after a backslash may be in the next part.
-    skip = Math.max(0, next - part.length);
+    skipChars = Math.max(0, next - part.length);
     text += part.slice(from);
     yield;
   }
-  return depth === 0 ? fillInOutline(readJson(outline + text), levels, inner) : null;
+  return depth === 0 ? fillInOutline(readJson(outline + text), levels, innerValues) : null;
 }
 
-function fillInOutline(value: unknown, levels: number, inner: readonly unknown[]): unknown {
+function fillInOutline(value: unknown, levels: number, innerValues: readonly unknown[]): unknown {
   if (!isContainer(value)) return value;
-  if (levels === 0) return inner[(value as [number])[0]];
-  if (Array.isArray(value)) return value.map((each) => fillInOutline(each, levels - 1, inner));
+  if (levels === 0) return innerValues[(value as [number])[0]];
+  if (Array.isArray(value))
+    return value.map((each) => fillInOutline(each, levels - 1, innerValues));
   const entries = Object.entries(value);
   return Object.fromEntries(
-    entries.map(([key, each]) => [key, fillInOutline(each, levels - 1, inner)]),
+    entries.map(([key, each]) => [key, fillInOutline(each, levels - 1, innerValues)]),
   );
 }
 

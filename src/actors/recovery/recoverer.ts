@@ -5,8 +5,8 @@
 import { z } from 'zod';
 import type { Random } from '../../ports/random.ts';
 import type { RecoveryReport } from '../../ports/recovery.ts';
-import { Inquiry, type InquiryInput } from '../../protocols/recovery/inquiry.ts';
-import { recover } from '../../protocols/recovery/plan.ts';
+import { type InquiryInput, SurvivorInquiry } from '../../protocols/recovery/inquiry.ts';
+import { applyForcedRecovery } from '../../protocols/recovery/plan.ts';
 import {
   pbftUnsupportedError,
   recoveryInProgressError,
@@ -18,7 +18,7 @@ import { markAsUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import { encode } from '../consensus/record-fields.ts';
+import { encodeJsonRecord } from '../consensus/record-fields.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
@@ -39,7 +39,7 @@ export interface RecovererDependencies extends Pick<SpawnedGroup, 'forceEra'> {
   readonly send: (peer: string, body: Uint8Array) => void;
 }
 
-interface Order {
+interface RecoverCommand {
   readonly type: 'recover';
   readonly operator: string;
   readonly isDryRun: boolean;
@@ -48,30 +48,30 @@ interface Order {
 
 export type RecovererMessage =
   | PeerEvent
-  | Order
+  | RecoverCommand
   | { readonly type: 'look' }
   | { readonly type: 'ended'; readonly outcome: Outcome<RecoveryReport> };
 
 type Context = ActorContext<RecovererMessage>;
 
-const count = z.number().int().min(0);
-const name = z.string().min(1).max(255);
-const run = z.object({ vm: name, epoch: count.max(2 ** 32) });
-const messageSchema = z.object({
+const countSchema = z.number().int().min(0);
+const nameSchema = z.string().min(1).max(255);
+const vmEpochSchema = z.object({ vm: nameSchema, epoch: countSchema.max(2 ** 32) });
+const inquiryMessageSchema = z.object({
   /** Random, so that an answer to an earlier inquiry is ignored. */
-  id: name,
+  id: nameSchema,
   survivor: z
     .object({
-      directoryId: name,
-      era: count,
-      appliedIndex: count,
-      lastTerm: count,
-      lastIndex: count,
-      leader: name.nullable(),
-      linked: z.array(name),
+      directoryId: nameSchema,
+      era: countSchema,
+      appliedIndex: countSchema,
+      lastTerm: countSchema,
+      lastIndex: countSchema,
+      leader: nameSchema.nullable(),
+      linked: z.array(nameSchema),
       isRecovering: z.boolean(),
-      copies: z.array(run.extend({ isFrozen: z.boolean() })),
-      ended: z.array(run),
+      copies: z.array(vmEpochSchema.extend({ isFrozen: z.boolean() })),
+      ended: z.array(vmEpochSchema),
     })
     .optional(),
 });
@@ -93,7 +93,11 @@ export function recovererActor(
 class Recoverer {
   readonly #dependencies: RecovererDependencies;
   /** Stays set after a recovery, until the agent has restarted. */
-  #open: { readonly id: string; readonly order: Order; readonly inquiry: Inquiry } | null = null;
+  #activeRecovery: {
+    readonly id: string;
+    readonly order: RecoverCommand;
+    readonly inquiry: SurvivorInquiry;
+  } | null = null;
 
   constructor(dependencies: RecovererDependencies) {
     this.#dependencies = dependencies;
@@ -114,12 +118,12 @@ class Recoverer {
     }
   }
 
-  #begin(order: Order, context: Context): void {
+  #begin(order: RecoverCommand, context: Context): void {
     const { self, log, view, random, awaitsLink } = this.#dependencies;
     const isPbft = log.machine.eraVoting.era.engine === 'pbft';
     const refusal = isPbft
       ? pbftUnsupportedError()
-      : this.#open === null
+      : this.#activeRecovery === null
         ? null
         : recoveryInProgressError();
     if (refusal !== null) return context.effect(() => order.done(failed(refusal)));
@@ -127,24 +131,24 @@ class Recoverer {
     const peers = new Set([...members.map(({ host }) => host), ...view.links.keys()]);
     peers.delete(self);
     const mayAnswer = (host: string): boolean => awaitsLink(host) || view.links.has(host);
-    const inquiry = new Inquiry({ peers: () => [...peers], mayAnswer }, context.nowUs());
-    this.#open = { id: randomHex(random, 8), order, inquiry };
+    const inquiry = new SurvivorInquiry({ peers: () => [...peers], mayAnswer }, context.nowUs());
+    this.#activeRecovery = { id: randomHex(random, 8), order, inquiry };
     this.receive({ type: 'look' }, context);
   }
 
   #onMessage(host: string, body: Uint8Array, context: Context): void {
-    const message = messageSchema.safeParse(readJson(new TextDecoder().decode(body))).data;
+    const message = inquiryMessageSchema.safeParse(readJson(new TextDecoder().decode(body))).data;
     if (message === undefined) return;
     const { id, survivor } = message;
     if (survivor === undefined)
       this.#send(host, { id, survivor: this.#describeOwnState() }, context);
-    else if (id === this.#open?.id)
+    else if (id === this.#activeRecovery?.id)
       this.#step({ type: 'answered', survivor: { ...survivor, host } }, context);
   }
 
   #step(input: InquiryInput, context: Context): void {
-    if (this.#open === null) return;
-    const { id, order, inquiry } = this.#open;
+    if (this.#activeRecovery === null) return;
+    const { id, order, inquiry } = this.#activeRecovery;
     for (const effect of inquiry.step(input)) {
       if (effect.type === 'ask') this.#send(effect.peer, { id }, context);
       else if (effect.type === 'lookAgain') context.setTimer('look', effect.atUs, { type: 'look' });
@@ -154,7 +158,11 @@ class Recoverer {
     }
   }
 
-  #decide({ operator, isDryRun }: Order, answers: readonly Survivor[], context: Context): void {
+  #decide(
+    { operator, isDryRun }: RecoverCommand,
+    answers: readonly Survivor[],
+    context: Context,
+  ): void {
     const { self, log, random, wallMs, forceEra } = this.#dependencies;
     const [own, machine] = [this.#describeOwnState(), log.lastState()];
     const isPbft = machine.eraVoting.era.engine === 'pbft';
@@ -167,7 +175,7 @@ class Recoverer {
       atMs: wallMs(),
       markUnconfirmed: markAsUnconfirmed,
     };
-    const recovered = recover(machine, [own, ...answers], parameters);
+    const recovered = applyForcedRecovery(machine, [own, ...answers], parameters);
     const report = succeeded({ ...recovered, isDryRun, lastIndex: own.lastIndex });
     if (isDryRun) return this.#end(report, context);
     const stored = context.completion<void>((outcome) => {
@@ -177,8 +185,8 @@ class Recoverer {
   }
 
   #end(outcome: Outcome<RecoveryReport>, context: Context): void {
-    const done = this.#open?.order.done;
-    if (!outcome.ok || outcome.value.isDryRun) this.#open = null;
+    const done = this.#activeRecovery?.order.done;
+    if (!outcome.ok || outcome.value.isDryRun) this.#activeRecovery = null;
     context.effect(() => done?.(outcome));
   }
 
@@ -191,8 +199,10 @@ class Recoverer {
     // A destination that has applied its commit resumes the VM, but lists it only afterwards.
     const arriving = [...view.migrations.values()].flatMap(({ guest: vm, side, phase }) => {
       const entry = log.hasCaughtUp ? log.machine.get(vm) : null;
-      const isOpen = side === 'destination' && phase === 'committing' && !view.guests.has(vm);
-      return isOpen && entry?.owner === self ? { vm, epoch: entry.epoch, isFrozen: false } : [];
+      const isCommitting = side === 'destination' && phase === 'committing' && !view.guests.has(vm);
+      return isCommitting && entry?.owner === self
+        ? { vm, epoch: entry.epoch, isFrozen: false }
+        : [];
     });
     return {
       host: self,
@@ -202,13 +212,13 @@ class Recoverer {
       ...log.end(),
       leader,
       linked: [...view.links.keys()],
-      isRecovering: this.#open?.order.isDryRun === false,
+      isRecovering: this.#activeRecovery?.order.isDryRun === false,
       copies: [...managed, ...arriving],
       ended: offRecords.listEnded(),
     };
   }
 
   #send(peer: string, message: object, context: Context): void {
-    context.effect(() => this.#dependencies.send(peer, encode(message)));
+    context.effect(() => this.#dependencies.send(peer, encodeJsonRecord(message)));
   }
 }

@@ -35,9 +35,9 @@ const TRANSITIONS: Transitions<Phase> = {
   voting: ['done'],
   done: [],
 };
-const POLL_INTERVAL_US = 500_000;
+const REJOIN_POLL_INTERVAL_US = 500_000;
 const PROPOSAL_TIMEOUT_MS = 5_000;
-const VOTERS_WANTED = 3;
+const VOTER_COUNT_TARGET = 3;
 
 export function rejoinerActor(dependencies: RejoinerDependencies): SpawnOptions<Rejoiner, Message> {
   return {
@@ -68,36 +68,36 @@ class Rejoiner {
   receive({ type }: Message, context: ActorContext<Message>): void {
     if (type === 'look') return this.#poll(context);
     if (this.#phases.is('done')) return;
-    context.setTimer('look', context.nowUs() + POLL_INTERVAL_US, { type: 'look' });
+    context.setTimer('look', context.nowUs() + REJOIN_POLL_INTERVAL_US, { type: 'look' });
   }
 
   #poll(context: ActorContext<Message>): void {
     const { self: host, log, replica, owner, changes, storage } = this.#dependencies;
     const done = context.completion<unknown>(() => ({ type: 'answered' }));
-    const skip = (): void => done(failed(changeInProgressError('rejoining')));
+    const skipRound = (): void => done(failed(changeInProgressError('rejoining')));
     const { hosts, eraVoting } = log.machine;
     const { leader, appliedIndex, commitIndex, voters } = log.group();
     const isRaft = eraVoting.era.engine === 'raft';
     if (!log.hasCaughtUp) context.effect(() => this.#callPeers());
     if (this.#phases.is('removing')) {
-      const isKnown = leader !== null && appliedIndex > 0 && appliedIndex >= commitIndex;
+      const hasCurrentLog = leader !== null && appliedIndex > 0 && appliedIndex >= commitIndex;
       // An empty directory has only the engine of the bootstrap, which may have changed since. Under
       // PBFT the voters admit this host in a later era.
       const isAdmitted = leader !== null && eraVoting.era.number > 1;
-      if (!(isRaft ? isKnown : isAdmitted)) return context.effect(skip);
+      if (!(isRaft ? hasCurrentLog : isAdmitted)) return context.effect(skipRound);
       if (isRaft && hosts.has(host)) {
         const command = encodeCommand({ type: 'dismiss', host, isFenced: true });
         const message = { type: 'propose', command, timeoutMs: PROPOSAL_TIMEOUT_MS, done } as const;
-        return context.effect(() => void (replica.tell(message) === 'accepted' || skip()));
+        return context.effect(() => void (replica.tell(message) === 'accepted' || skipRound()));
       }
       if (owner.tell({ type: 'mayJoin' }) === 'accepted') this.#phases.enter('joining');
     }
     if (this.#phases.is('joining') && log.hasCaughtUp) this.#phases.enter('voting');
-    if (!this.#phases.is('voting')) return context.effect(skip);
-    const needsVote = voters.length < VOTERS_WANTED || voters.length % 2 === 0;
+    if (!this.#phases.is('voting')) return context.effect(skipRound);
+    const needsVote = voters.length < VOTER_COUNT_TARGET || voters.length % 2 === 0;
     if (isRaft && needsVote && hosts.get(host)?.seat !== 'voter') {
       const message = { type: 'change', change: { type: 'add', host }, done } as const;
-      return context.effect(() => void (changes.tell(message) === 'accepted' || skip()));
+      return context.effect(() => void (changes.tell(message) === 'accepted' || skipRound()));
     }
     this.#phases.enter('done');
     context.effect(() => storage.remove(REJOIN_KEY, done));
@@ -107,6 +107,6 @@ class Rejoiner {
   #callPeers(): void {
     const { peers, view } = this.#dependencies;
     const unlinked = peers.opened().filter(({ id }) => !view.links.has(id));
-    for (const peer of unlinked.slice(0, VOTERS_WANTED)) peers.call(peer, () => {});
+    for (const peer of unlinked.slice(0, VOTER_COUNT_TARGET)) peers.call(peer, () => {});
   }
 }

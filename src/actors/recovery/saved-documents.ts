@@ -1,7 +1,7 @@
 /** The embedder's documents in a backup: how they are saved, checked and written back. */
 import { z } from 'zod';
 import type { DwcpNode } from '../../api.ts';
-import { COLLECTION_LIMITS, type Revision } from '../../ports/ownership/collections.ts';
+import { COLLECTION_LIMITS, type DocumentVersion } from '../../ports/ownership/collections.ts';
 import { utf8Length } from '../../protocols/ownership/bytes.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { collectionName, documentName } from '../embedder/documents/arguments.ts';
@@ -27,14 +27,16 @@ export const documentsSchema: z.ZodType<readonly SavedDocument[]> = z
   .array(z.unknown())
   .max(COLLECTION_LIMITS.documents)
   .pipe(z.array(documentSchema))
-  .refine((all) => new Set(all.map(keyOf)).size === all.length && fitQuota(all))
-  .pipe(z.array(documentSchema.extend({ json: z.string().refine(isValue) })));
+  .refine((all) => new Set(all.map(keyOf)).size === all.length && fitsQuota(all))
+  .pipe(z.array(documentSchema.extend({ json: z.string().refine(isValidDocumentJson) })));
 
 export function keyOf({ collection, name }: SavedDocument): string {
   return `${collection}/${name}`;
 }
 
-export function savedDocuments(byKey: ReadonlyMap<string, Revision>): readonly SavedDocument[] {
+export function savedDocuments(
+  byKey: ReadonlyMap<string, DocumentVersion>,
+): readonly SavedDocument[] {
   return [...byKey]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([key, { text }]) => {
@@ -58,12 +60,12 @@ export function createDocument(
     );
 }
 
-function fitQuota(all: readonly SavedDocument[]): boolean {
+function fitsQuota(all: readonly SavedDocument[]): boolean {
   const sizeBytes = all.reduce((sum, each) => sum + utf8Length(keyOf(each) + each.json), 0);
   return sizeBytes <= COLLECTION_LIMITS.totalBytes;
 }
 
-function isValue(json: string): boolean {
+function isValidDocumentJson(json: string): boolean {
   try {
     encodeValue('restore a document', JSON.parse(json), asIs);
     return true;

@@ -25,7 +25,7 @@ export interface RelayOptions {
   readonly sockets: LocalSockets;
   readonly random: RandomStream;
   /** Whether peers may ask this relay to connect to the local address `target`. */
-  readonly accepts: (target: string) => boolean;
+  readonly isTargetAllowed: (target: string) => boolean;
   readonly send: (peer: string, body: Uint8Array) => void;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
@@ -38,7 +38,7 @@ interface AcceptedConnection {
   readonly connection: LocalConnection;
 }
 
-export type RelayMessageIn =
+export type RelayActorMessage =
   | PeerEvent
   | AcceptedConnection
   | ({ readonly type: 'reached'; readonly outcome: Outcome<LocalConnection> } & ConnectionRef)
@@ -46,12 +46,12 @@ export type RelayMessageIn =
   | { readonly type: 'progressDue' }
   | { readonly type: 'input'; readonly input: RelayInput };
 
-type Context = ActorContext<RelayMessageIn>;
+type Context = ActorContext<RelayActorMessage>;
 
-const NUMBER_MAX = 2 ** 48;
-const PROGRESS_US = 10_000_000;
+const CONNECTION_ID_MAX = 2 ** 48;
+const PROGRESS_LOG_INTERVAL_US = 10_000_000;
 
-export function relayActor(options: RelayOptions): SpawnOptions<Relay, RelayMessageIn> {
+export function relayActor(options: RelayOptions): SpawnOptions<Relay, RelayActorMessage> {
   return {
     name: 'relay',
     mailboxLimit: 4_096,
@@ -72,10 +72,10 @@ export class Relay {
 
   constructor(options: RelayOptions) {
     this.#options = options;
-    this.#core = new RelayCore(options.accepts);
+    this.#core = new RelayCore(options.isTargetAllowed);
   }
 
-  receive(message: RelayMessageIn, context: Context): void {
+  receive(message: RelayActorMessage, context: Context): void {
     const { settings, log } = this.#options;
     switch (message.type) {
       case 'linkUp': {
@@ -124,7 +124,7 @@ export class Relay {
 
   #onAccepted({ peer, target, connection: local }: AcceptedConnection, context: Context): void {
     const { random, settings } = this.#options;
-    const connectionRef = { peer, connection: 1 + random.below(NUMBER_MAX) };
+    const connectionRef = { peer, connection: 1 + random.below(CONNECTION_ID_MAX) };
     this.#addConnection(connectionRef, local, true, context);
     const path = this.#links.get(peer)?.pathFacts() ?? null;
     const dueUs = context.nowUs() + handshakeTimeoutUs(settings, path);
@@ -141,10 +141,10 @@ export class Relay {
   ): void {
     const relayedConnection = new RelayedConnection({
       local,
-      beganHere,
+      isInitiator: beganHere,
       transferId: connectionRef.connection,
-      onSentAll: () => report({ type: 'sentAll', ...connectionRef }, context),
-      onBroken: (reason) => report({ type: 'broke', ...connectionRef, reason }, context),
+      onSentAll: () => tellInput({ type: 'sentAll', ...connectionRef }, context),
+      onBroken: (reason) => tellInput({ type: 'broke', ...connectionRef, reason }, context),
     });
     this.#connections.set(keyOf(connectionRef), relayedConnection);
     this.#timeProgress(context);
@@ -152,7 +152,9 @@ export class Relay {
 
   #timeProgress(context: Context): void {
     if (this.#connections.size === 0) return;
-    context.setTimer('progress', context.nowUs() + PROGRESS_US, { type: 'progressDue' });
+    context.setTimer('progress', context.nowUs() + PROGRESS_LOG_INTERVAL_US, {
+      type: 'progressDue',
+    });
   }
 
   #step(input: RelayInput, context: Context): void {
@@ -198,7 +200,7 @@ export class Relay {
       else relayedConnection.send(link);
     } catch (error) {
       if (!(error instanceof DwcpError)) throw error;
-      report({ type: 'broke', peer, connection, reason: error.message }, context);
+      tellInput({ type: 'broke', peer, connection, reason: error.message }, context);
     }
   }
 
@@ -218,6 +220,6 @@ export class Relay {
   }
 }
 
-function report(input: RelayInput, context: Context): void {
+function tellInput(input: RelayInput, context: Context): void {
   context.self.tell({ type: 'input', input });
 }

@@ -6,13 +6,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { GroupView, VmOwner } from '../../api.ts';
 import type { DataInspector, LocalSockets } from '../../ports/local-sockets.ts';
-import { createStreamParser, parseUntilSuccess } from '../../protocols/relay/answers.ts';
+import { createStreamParser, parseUntilMigrationSuccess } from '../../protocols/relay/answers.ts';
 import { formatEndpoint } from '../../protocols/relay/endpoint.ts';
 import { type ListeningVm, vmsListeningOn } from '../../transports/socket-owners.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 
 /** Fetches the ownership state that the local agent has applied. */
-export type AskAgent = () => Promise<{
+export type FetchAgentOwnership = () => Promise<{
   readonly node: string;
   readonly group: Pick<GroupView, 'problem'>;
   readonly owners: readonly Pick<VmOwner, 'vm' | 'owner'>[];
@@ -22,37 +22,42 @@ export type AskAgent = () => Promise<{
  * How long to wait for the local agent to say who owns a VM. It is short because ownership is
  * checked again at the end of the migration, while the VM is paused.
  */
-const TIMEOUT_MS = 2_000;
+const AGENT_QUERY_TIMEOUT_MS = 2_000;
 
-export function withOwnershipCheck(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
+export function withOwnershipCheck(
+  sockets: LocalSockets,
+  askAgent: FetchAgentOwnership,
+): LocalSockets {
   return {
     ...sockets,
-    dial: (place, done) => {
+    dial: (address, done) => {
       const refuse = (why: string): void =>
         done(failed(new DwcpError('ERR_DWCP_PEER_UNREACHABLE', why)));
-      const vms = vmsListeningOn(place);
+      const vms = vmsListeningOn(address);
       if (vms.length === 0)
         return refuse(
-          describeRefusal(`found no QEMU with a -name that listens on ${formatEndpoint(place)}`),
+          describeRefusal(`found no QEMU with a -name that listens on ${formatEndpoint(address)}`),
         );
       void findRefusalReason(vms, askAgent).then((why) => {
         if (why !== null) return refuse(why);
-        sockets.dial(place, (outcome) => {
+        sockets.dial(address, (outcome) => {
           // Check ownership again at the end of the migration only if the destination QEMU starts
           // paused. Otherwise the VM would already run here, and a refusal would resume the source
           // too.
           if (!outcome.ok || !vms.every(({ startsPaused }) => startsPaused)) return done(outcome);
-          done(succeeded(Object.assign(outcome.value, { gate: commitGate(vms, askAgent) })));
+          done(
+            succeeded(Object.assign(outcome.value, { outputInspector: commitGate(vms, askAgent) })),
+          );
         });
       });
     },
   };
 }
 
-function commitGate(vms: readonly ListeningVm[], askAgent: AskAgent): DataInspector {
-  const commits = createStreamParser(parseUntilSuccess());
+function commitGate(vms: readonly ListeningVm[], askAgent: FetchAgentOwnership): DataInspector {
+  const isLoadConfirmed = createStreamParser(parseUntilMigrationSuccess());
   return (piece, pass) => {
-    if (commits(piece)) void findRefusalReason(vms, askAgent).then(pass);
+    if (isLoadConfirmed(piece)) void findRefusalReason(vms, askAgent).then(pass);
     else pass(null);
   };
 }
@@ -60,19 +65,24 @@ function commitGate(vms: readonly ListeningVm[], askAgent: AskAgent): DataInspec
 /** The reason to refuse these VMs, or null. The promise never rejects. */
 async function findRefusalReason(
   vms: readonly ListeningVm[],
-  askAgent: AskAgent,
+  askAgent: FetchAgentOwnership,
 ): Promise<string | null> {
   try {
-    const status = await Promise.race([askAgent(), delay(TIMEOUT_MS, null, { ref: false })]);
+    const status = await Promise.race([
+      askAgent(),
+      delay(AGENT_QUERY_TIMEOUT_MS, null, { ref: false }),
+    ]);
     if (status === null) return describeRefusal('the agent did not answer in time');
     const { node, group, owners } = status;
     if (group.problem !== null) return describeRefusal(group.problem);
-    const foreign = owners.find(
+    const foreignOwnedVm = owners.find(
       ({ vm, owner }) => owner !== node && vms.some(({ name }) => name === vm),
     );
-    return foreign === undefined
+    return foreignOwnedVm === undefined
       ? null
-      : describeRefusal(`the cluster's log assigns ${foreign.vm} to ${foreign.owner}`);
+      : describeRefusal(
+          `the cluster's log assigns ${foreignOwnedVm.vm} to ${foreignOwnedVm.owner}`,
+        );
   } catch (error) {
     return describeRefusal((error as Error).message);
   }

@@ -3,11 +3,11 @@
  * transfer in each direction.
  */
 import type {
-  CarriedCounters,
   DataInspector,
   LocalConnection,
-  Stage,
+  RelayStage,
   Transcoder,
+  TranscoderCounters,
 } from '../../ports/local-sockets.ts';
 import type { BulkLink, ByteReceiver, ByteSender } from '../../ports/transport.ts';
 import { createStreamParser, stageAfterHandshake } from '../../protocols/relay/answers.ts';
@@ -19,17 +19,17 @@ import { createStreamParser, stageAfterHandshake } from '../../protocols/relay/a
 const FORWARD_DIRECTION = 1;
 const RETURN_DIRECTION = 2;
 const WINDOW_BYTES = 8 * 2 ** 20;
-const NO_SAVINGS = { zeroPages: 0, knownPages: 0, unchangedPages: 0, earlyWrites: 0 };
+const ZERO_SAVINGS_COUNTERS = { zeroPages: 0, knownPages: 0, unchangedPages: 0, earlyWrites: 0 };
 
 export interface RelayedConnectionOptions {
   readonly local: LocalConnection;
   readonly transferId: number;
-  readonly beganHere: boolean;
+  readonly isInitiator: boolean;
   readonly onSentAll: () => void;
   readonly onBroken: (reason: string) => void;
 }
 
-export interface RelayCounters extends CarriedCounters {
+export interface RelayCounters extends TranscoderCounters {
   readonly encoded: boolean;
   /** What `sentBytes` took on the link, including framing and retransmissions. */
   readonly wireBytes: number;
@@ -45,12 +45,12 @@ export class RelayedConnection {
    * How far the migration has got, inferred from the destination QEMU's replies. Used only when the
    * stream is not re-encoded. Null until the first reply.
    */
-  #stageFromReplies: Stage | null = null;
+  #stageFromReplies: RelayStage | null = null;
   /**
    * How many parts must still finish before the connection may close: the sender, and the reader
    * that inspects the destination's replies, if there is one.
    */
-  #unfinished = 1;
+  #unfinishedPartCount = 1;
 
   constructor(options: RelayedConnectionOptions) {
     this.#options = options;
@@ -61,34 +61,34 @@ export class RelayedConnection {
    * `DwcpError` if the link or the host is out of resources.
    */
   receive(link: BulkLink, isEncoded: boolean): void {
-    const { local, transferId, beganHere, onBroken } = this.#options;
-    if (local.gate !== undefined) {
-      this.#gateFd = local.tap('fromProgram', local.gate, (reason) => {
+    const { local, transferId, isInitiator, onBroken } = this.#options;
+    if (local.outputInspector !== undefined) {
+      this.#gateFd = local.tap('fromProgram', local.outputInspector, (reason) => {
         if (reason !== null) onBroken(reason);
       });
     }
     if (isEncoded) this.#transcoder = local.transcode(this.#gateFd ?? local.fd, onBroken);
-    const fd = this.#transcoder?.fd ?? (beganHere ? this.#tapReplies() : local.fd);
-    const name = {
+    const fd = this.#transcoder?.fd ?? (isInitiator ? this.#tapReplies() : local.fd);
+    const transferParameters = {
       transferId,
-      epoch: beganHere ? RETURN_DIRECTION : FORWARD_DIRECTION,
+      epoch: isInitiator ? RETURN_DIRECTION : FORWARD_DIRECTION,
       windowBytes: WINDOW_BYTES,
     };
-    this.#receiver = link.receiveBytes({ ...name, connectPath: fd }, (event) => {
+    this.#receiver = link.receiveBytes({ ...transferParameters, connectPath: fd }, (event) => {
       if (event.type === 'failed') onBroken(event.error.message);
     });
   }
 
   send(link: BulkLink): void {
-    const { local, transferId, beganHere, onBroken } = this.#options;
+    const { local, transferId, isInitiator, onBroken } = this.#options;
     const fd = this.#transcoder?.fd ?? this.#gateFd ?? local.fd;
     if (this.#receiver === null || fd < 0) return;
-    const name = {
+    const transferParameters = {
       transferId,
-      epoch: beganHere ? FORWARD_DIRECTION : RETURN_DIRECTION,
+      epoch: isInitiator ? FORWARD_DIRECTION : RETURN_DIRECTION,
       windowBytes: WINDOW_BYTES,
     };
-    this.#sender = link.sendBytes({ ...name, listenPath: fd }, (event) => {
+    this.#sender = link.sendBytes({ ...transferParameters, listenPath: fd }, (event) => {
       if (event.type === 'drained') this.#finishDirection();
       if (event.type === 'failed') onBroken(event.error.message);
     });
@@ -103,9 +103,9 @@ export class RelayedConnection {
     const receivedBytes = this.#receiver?.counters().localBytes ?? 0;
     // Decide whether migration data has started to flow. On the side where the program connected,
     // received bytes do not count, because they may be only the listener's greeting.
-    const streamedBytes = this.#options.beganHere ? 0 : receivedBytes;
+    const streamedBytes = this.#options.isInitiator ? 0 : receivedBytes;
     const stage = this.#stageFromReplies ?? (sentBytes + streamedBytes === 0 ? 'silent' : 'stream');
-    return { encoded: false, wireBytes, stage, sentBytes, receivedBytes, ...NO_SAVINGS };
+    return { encoded: false, wireBytes, stage, sentBytes, receivedBytes, ...ZERO_SAVINGS_COUNTERS };
   }
 
   close(): void {
@@ -122,14 +122,14 @@ export class RelayedConnection {
       this.#stageFromReplies = stageAfter(piece) ?? this.#stageFromReplies ?? 'handshake';
       pass(null);
     };
-    this.#unfinished += 1;
+    this.#unfinishedPartCount += 1;
     return local.tap('toProgram', inspect, (reason) =>
       reason === null ? this.#finishDirection() : onBroken(reason),
     );
   }
 
   #finishDirection(): void {
-    this.#unfinished -= 1;
-    if (this.#unfinished === 0) this.#options.onSentAll();
+    this.#unfinishedPartCount -= 1;
+    if (this.#unfinishedPartCount === 0) this.#options.onSentAll();
   }
 }

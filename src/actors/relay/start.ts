@@ -18,8 +18,8 @@ import { createNactHost } from '../host/nact-host.ts';
 import type { ActorRef } from '../host/system.ts';
 import { type ListeningPorts, type PeerOptions, spawnLinks } from '../link/spawn.ts';
 import { discardingActor, PeerLinks, Router } from '../router.ts';
-import { type RelayMessageIn, relayActor } from './actor.ts';
-import { type AskAgent, withOwnershipCheck } from './gate.ts';
+import { type RelayActorMessage, relayActor } from './actor.ts';
+import { type FetchAgentOwnership, withOwnershipCheck } from './gate.ts';
 
 /**
  * How long a stopping relay waits for its shutdown notice to reach the peers. Without the notice
@@ -41,7 +41,7 @@ export interface StartRelayOptions {
   /** A user who may connect besides root and this process's user. */
   readonly uid?: number | null;
   /** If set, peers cannot reach a QEMU whose VM the cluster's log assigns to another host. */
-  readonly gate?: AskAgent | null;
+  readonly gate?: FetchAgentOwnership | null;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
@@ -64,12 +64,12 @@ export interface StartedRelay {
  */
 export async function startRelay(options: StartRelayOptions): Promise<StartedRelay> {
   const { identity, peers, listen, forwards, log } = options;
-  requirePeers(forwards, peers);
+  requireKnownPeers(forwards, peers);
   const cache = options.cache ? openCache(options.cache.dir, options.cache.maxBytes) : null;
   const host = createNactHost({ clock: systemClock() });
-  const open: { close(): void }[] = [];
+  const listeners: { close(): void }[] = [];
   const stop = async (): Promise<void> => {
-    for (const listener of open.splice(0)) listener.close();
+    for (const listener of listeners.splice(0)) listener.close();
     relay.tell({ type: 'input', input: { type: 'stopping' } });
     await delay(SHUTDOWN_NOTICE_MS);
     await new Promise<void>((resolve) => host.shutdown(resolve));
@@ -78,7 +78,7 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
   const sockets = createLocalSockets({
     cache,
     uid: options.uid ?? null,
-    onStranger: (place, uid) =>
+    onUnauthorizedPeer: (place, uid) =>
       log(
         { place: formatEndpoint(place), uid },
         'refused a connection from another user; allow that user with --user',
@@ -86,19 +86,19 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
   });
   const random = systemRandom();
   const links = new PeerLinks();
-  const accepted = new Set(options.accept.map(formatEndpoint));
+  const allowedTargets = new Set(options.accept.map(formatEndpoint));
   const relay = host.spawn(
     relayActor({
       sockets: options.gate ? withOwnershipCheck(sockets, options.gate) : sockets,
       settings: { ...RELAY_DEFAULTS, ...options.settings },
       log,
       random: random.stream('relay'),
-      accepts: (target) => accepted.has(target),
+      isTargetAllowed: (target) => allowedTargets.has(target),
       send: (peer, body) => links.send(peer, { from: 'relay', to: 'relay', body }),
     }),
   );
   try {
-    for (const forward of forwards) open.push(await listenFor(forward, sockets, relay));
+    for (const forward of forwards) listeners.push(await listenForForward(forward, sockets, relay));
     const report = new Router(discardingActor(), links).register('relay', relay, 'lose');
     const ports = await toPromise<ListeningPorts>((done) => {
       spawnLinks(host, {
@@ -126,16 +126,16 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
   }
 }
 
-function listenFor(
+function listenForForward(
   { from, peer, to }: Forward,
   sockets: LocalSockets,
-  relay: ActorRef<RelayMessageIn>,
+  relay: ActorRef<RelayActorMessage>,
 ): Promise<{ close(): void }> {
-  const take = (connection: LocalConnection): void => {
+  const onConnection = (connection: LocalConnection): void => {
     const tellResult = relay.tell({ type: 'taken', peer, target: formatEndpoint(to), connection });
     if (tellResult !== 'accepted') connection.close();
   };
-  return toPromise((done) => sockets.listen(from, take, done));
+  return toPromise((done) => sockets.listen(from, onConnection, done));
 }
 
 function openCache(dir: string, maxBytes: number): NativePageCache {
@@ -149,7 +149,7 @@ function openCache(dir: string, maxBytes: number): NativePageCache {
   }
 }
 
-function requirePeers(forwards: readonly Forward[], peers: readonly PeerOptions[]): void {
+function requireKnownPeers(forwards: readonly Forward[], peers: readonly PeerOptions[]): void {
   const unknownPeerForward = forwards.find(({ peer }) => !peers.some(({ id }) => id === peer));
   if (unknownPeerForward === undefined) return;
   throw new DwcpError(

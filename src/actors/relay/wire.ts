@@ -4,7 +4,7 @@ import type { RelayMessage } from '../../protocols/relay/types.ts';
 
 const TARGET_CHARS_MAX = 256;
 const REASON_CHARS_MAX = 1_000;
-const HELD_MAX = 4_096;
+const LISTED_CONNECTIONS_MAX = 4_096;
 
 export function encodeRelay(message: RelayMessage): Uint8Array {
   return dwcp.RelayMessage.encode(toWire(message)).finish();
@@ -38,7 +38,8 @@ export function decodeRelay(bytes: Uint8Array): RelayMessage | null {
   const { open, opened, ended, closed, held } = wire;
   if (held) {
     const connections = held.connections ?? [];
-    const fits = connections.length <= HELD_MAX && connections.every(Number.isSafeInteger);
+    const fits =
+      connections.length <= LISTED_CONNECTIONS_MAX && connections.every(Number.isSafeInteger);
     return fits ? { type: 'held', connections } : null;
   }
   const connection = wire.connection;

@@ -3,7 +3,7 @@
  */
 import { FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
-import { firstBeatUs } from '../../util/beat.ts';
+import { firstAlignedTickUs } from '../../util/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
@@ -16,7 +16,7 @@ import type { Rollouts } from './rollouts.ts';
  */
 export type RolloutMessage = PeerEvent | MigrationObserved | { readonly type: 'look' };
 
-const POLL_INTERVAL_US = 1_000_000;
+const ROLLOUT_REVIEW_INTERVAL_US = 1_000_000;
 
 export function rolloutActor(
   rollouts: Rollouts,
@@ -28,7 +28,7 @@ export function rolloutActor(
     const rollout = rollouts.withEvidence(flag);
     const revision = rollouts.document(flag)?.revision ?? 0;
     const isJudge = rollout !== null && ownership.group().leader === self && trustsPeers();
-    for (const effect of core.step({ flag, revision, rollout, isJudge, nowUs })) {
+    for (const effect of core.step({ flag, revision, rollout, isDecidingHost: isJudge, nowUs })) {
       // If the log rejects the decision, the next review makes it again.
       if (effect.type === 'propose') rollouts.put(flag, effect.rollout, () => {});
       else log({ audit: 'rollout', flag, ...rollout?.decisions.at(-1) }, 'a roll-out changed');
@@ -36,7 +36,9 @@ export function rolloutActor(
   };
   const reviewFlags = (core: RolloutCore, context: ActorContext<RolloutMessage>): RolloutCore => {
     for (const flag of FLAGS) review(core, flag, context.nowUs());
-    context.setTimer('look', firstBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
+    context.setTimer('look', firstAlignedTickUs(context.nowUs(), ROLLOUT_REVIEW_INTERVAL_US), {
+      type: 'look',
+    });
     return core;
   };
   return {

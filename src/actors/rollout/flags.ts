@@ -9,15 +9,15 @@ import {
   type RolloutOrder,
   type RolloutStatus,
 } from '../../ports/rollout.ts';
-import { evaluate } from '../../protocols/rollout/evaluation.ts';
+import { evaluateFlag } from '../../protocols/rollout/evaluation.ts';
 import { applyOrder } from '../../protocols/rollout/orders.ts';
-import { includesHost, isOpen, percentOf } from '../../protocols/rollout/rollout.ts';
+import { enabledPercentOf, includesHost, isInProgress } from '../../protocols/rollout/rollout.ts';
 import { evaluateStep } from '../../protocols/rollout/verdict.ts';
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import type { OpenCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { Protocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
@@ -27,7 +27,7 @@ import { Rollouts } from './rollouts.ts';
 
 export class NodeFlags {
   readonly protocol: Protocol = {
-    prefix: 'rollout',
+    routePrefix: 'rollout',
     spawn: (host, dependencies) => this.#spawn(host, dependencies),
   };
   readonly #self: string;
@@ -42,7 +42,7 @@ export class NodeFlags {
   /**
    * Returns the public feature flag API. `calls` fails its pending requests when the host stops.
    */
-  createFacade(calls: OpenCalls): Flags {
+  createFacade(calls: PendingCalls): Flags {
     return {
       list: () => FLAGS.map((flag) => this.status(flag)),
       setRules: (rules) => {
@@ -94,7 +94,12 @@ export class NodeFlags {
   }
 
   #valueOf(flag: Flag): FlagValue {
-    return evaluate(flag, this.#self, this.#rules[flag] ?? {}, this.#rollouts?.get(flag) ?? null);
+    return evaluateFlag(
+      flag,
+      this.#self,
+      this.#rules[flag] ?? {},
+      this.#rollouts?.get(flag) ?? null,
+    );
   }
 
   #rolloutOf(flag: Flag): RolloutStatus | null {
@@ -103,7 +108,7 @@ export class NodeFlags {
     const { terms: parameters, phase, moves: migrations, decisions } = rollout;
     const hosts =
       this.#dependencies?.group.hosts().filter((host) => includesHost(rollout, host)) ?? [];
-    const evidence = isOpen(rollout) ? evaluateStep(migrations, parameters).reason : null;
-    return { phase, percent: percentOf(rollout), hosts, evidence, ...parameters, decisions };
+    const evidence = isInProgress(rollout) ? evaluateStep(migrations, parameters).reason : null;
+    return { phase, percent: enabledPercentOf(rollout), hosts, evidence, ...parameters, decisions };
   }
 }

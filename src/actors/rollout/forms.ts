@@ -10,10 +10,10 @@ import {
 import { DEFAULT_PARAMETERS } from '../../protocols/rollout/orders.ts';
 import {
   DECISIONS_MAX,
-  isOpen,
-  MIGRATIONS_MAX,
+  isInProgress,
   type MigrationObservation,
   type Rollout,
+  SAMPLES_PER_ARM_MAX,
 } from '../../protocols/rollout/rollout.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
@@ -22,22 +22,24 @@ import type { DocumentKind } from '../consensus/shelf.ts';
 
 const SOAK_MS_MAX = 30 * 86_400_000;
 
-const flag = z.enum(FLAGS);
-const phase = z.enum(ROLLOUT_PHASES);
-const host = z.string().refine((name) => nodeId.read(name) !== null, `expected ${nodeId.allowed}`);
-const count = z
+const flagSchema = z.enum(FLAGS);
+const phaseSchema = z.enum(ROLLOUT_PHASES);
+const hostSchema = z
+  .string()
+  .refine((name) => nodeId.read(name) !== null, `expected ${nodeId.allowed}`);
+const countSchema = z
   .int()
   .min(0)
   .max(2 ** 31);
 const text = z.string().max(500);
 
-const rule = z.strictObject({
+const flagRuleSchema = z.strictObject({
   enabled: z.boolean(),
-  deny: z.array(host),
-  allow: z.array(host),
+  deny: z.array(hostSchema),
+  allow: z.array(hostSchema),
   percent: z.number().min(0).max(100),
 });
-const rules = z.partialRecord(flag, rule.partial());
+const flagRulesSchema = z.partialRecord(flagSchema, flagRuleSchema.partial());
 
 const parametersSchema = z.object({
   steps: z
@@ -45,65 +47,74 @@ const parametersSchema = z.object({
     .refine(risesTo100, 'expected percentages that rise to 100')
     .default([...DEFAULT_PARAMETERS.steps]),
   soakMs: z.int().min(1000).max(SOAK_MS_MAX).default(DEFAULT_PARAMETERS.soakMs),
-  minMoves: z.int().min(5).max(MIGRATIONS_MAX).default(DEFAULT_PARAMETERS.minMoves),
+  minMoves: z.int().min(5).max(SAMPLES_PER_ARM_MAX).default(DEFAULT_PARAMETERS.minMoves),
   tolerancePercent: z.int().min(0).max(10_000).default(DEFAULT_PARAMETERS.tolerancePercent),
 });
-const order = z.discriminatedUnion('type', [
-  z.strictObject({ type: z.literal('start'), flag, terms: parametersSchema.strict().prefault({}) }),
-  z.strictObject({ type: z.enum(ROLLOUT_ORDERS), flag }),
+const rolloutOrderSchema = z.discriminatedUnion('type', [
+  z.strictObject({
+    type: z.literal('start'),
+    flag: flagSchema,
+    terms: parametersSchema.strict().prefault({}),
+  }),
+  z.strictObject({ type: z.enum(ROLLOUT_ORDERS), flag: flagSchema }),
 ]);
 
-const seenMigrationSchema = z.object({
+const observationSchema = z.object({
   id: z.string().max(64),
   isOn: z.boolean(),
   msPerGib: z.number().min(0).nullable(),
 });
-const rollout = z
+const rolloutSchema = z
   .object({
-    flag,
+    flag: flagSchema,
     terms: parametersSchema,
-    cuts: z.array(count),
-    step: count,
-    phase,
+    cuts: z.array(countSchema),
+    step: countSchema,
+    phase: phaseSchema,
     decisions: z
-      .array(z.object({ by: text, phase, percent: count, reason: text }))
+      .array(z.object({ by: text, phase: phaseSchema, percent: countSchema, reason: text }))
       .max(DECISIONS_MAX),
-    moves: z.array(seenMigrationSchema).max(2 * MIGRATIONS_MAX),
+    moves: z.array(observationSchema).max(2 * SAMPLES_PER_ARM_MAX),
   })
   .refine((each) => each.cuts.length === each.terms.steps.length)
   // `step` must be a valid index, and must not be the last one while the roll-out is unfinished.
-  .refine((each) => each.step + Number(isOpen(each)) < each.cuts.length);
+  .refine((each) => each.step + Number(isInProgress(each)) < each.cuts.length);
 
-export const ROLLOUTS: DocumentKind<Rollout> = {
+export const ROLLOUT_DOCUMENT_KIND: DocumentKind<Rollout> = {
   prefix: 'rollout/',
   purpose: 'upkeep',
-  schema: rollout,
+  schema: rolloutSchema,
   // Two voters' proposals count as the same if they differ only in the operator's name. The stored
   // roll-out keeps the first operator's name.
-  seconds: (ownDocument, draft) =>
+  isEquivalentDraft: (ownDocument, draft) =>
     jsonWithoutLastAuthor(ownDocument) === jsonWithoutLastAuthor(draft),
 };
 
 export function acceptRules(value: unknown): FlagRules {
   const hint = `The flags are ${FLAGS.join(', ')}; each takes enabled, deny, allow and percent.`;
-  return accept(rules, value, 'ERR_DWCP_CONFIG', hint);
+  return parseOrThrow(flagRulesSchema, value, 'ERR_DWCP_CONFIG', hint);
 }
 
 export function acceptOrder(value: unknown): RolloutOrder {
-  return accept(order, value, 'ERR_DWCP_USAGE', 'See: dwcp rollout start --help');
+  return parseOrThrow(
+    rolloutOrderSchema,
+    value,
+    'ERR_DWCP_USAGE',
+    'See: dwcp rollout start --help',
+  );
 }
 
-export function parseSeenMigration(note: string): MigrationObservation | null {
-  return seenMigrationSchema.safeParse(readJson(note)).data ?? null;
+export function parseMigrationObservation(note: string): MigrationObservation | null {
+  return observationSchema.safeParse(readJson(note)).data ?? null;
 }
 
 function jsonWithoutLastAuthor(value: Rollout): string {
   const last = value.decisions.at(-1);
   const decisions = value.decisions.map((each) => (each === last ? { ...each, by: '' } : each));
-  return JSON.stringify(rollout.parse({ ...value, decisions }));
+  return JSON.stringify(rolloutSchema.parse({ ...value, decisions }));
 }
 
-function accept<T>(schema: z.ZodType<T>, value: unknown, code: ErrorCode, hint: string): T {
+function parseOrThrow<T>(schema: z.ZodType<T>, value: unknown, code: ErrorCode, hint: string): T {
   const parsed = schema.safeParse(value);
   if (parsed.success) return parsed.data;
   const issues = parsed.error.issues.map(({ path, message }) => [...path, message].join(': '));

@@ -4,20 +4,20 @@
  * decision.
  */
 import type { Flag } from '../../ports/rollout.ts';
-import { isOpen, type Rollout, withMigrations } from '../../protocols/rollout/rollout.ts';
+import { isInProgress, type Rollout, withMigrations } from '../../protocols/rollout/rollout.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import type { MigrationObserved } from '../view/flag-choices.ts';
-import { parseSeenMigration, ROLLOUTS } from './forms.ts';
+import { parseMigrationObservation, ROLLOUT_DOCUMENT_KIND } from './forms.ts';
 
 export class Rollouts extends Shelf<Rollout> {
   constructor(dependencies: ShelfDependencies) {
-    super(dependencies, ROLLOUTS);
+    super(dependencies, ROLLOUT_DOCUMENT_KIND);
   }
 
   withEvidence(flag: Flag): Rollout | null {
     const rollout = this.get(flag);
     const recordedMigrations = this.document(flag)?.notes.flatMap(
-      (note) => parseSeenMigration(note) ?? [],
+      (note) => parseMigrationObservation(note) ?? [],
     );
     return rollout && withMigrations(rollout, recordedMigrations ?? []);
   }
@@ -28,7 +28,7 @@ export class Rollouts extends Shelf<Rollout> {
    */
   recordMigrationResult({ flag, migration }: MigrationObserved): void {
     const rollout = this.withEvidence(flag);
-    if (rollout === null || !isOpen(rollout)) return;
+    if (rollout === null || !isInProgress(rollout)) return;
     const isSampled = withMigrations(rollout, [migration]).moves.includes(migration);
     if (isSampled) this.annotate(flag, JSON.stringify(migration), () => {});
   }

@@ -3,11 +3,11 @@ import type { HostReport } from '../../ports/group/host-record.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
 
 const FREE_MEMORY_CHANGE_SHARE = 0.1;
-const LOAD_SHARE = 0.25;
+const LOAD_CHANGE_SHARE = 0.25;
 /** Covers the spreading of a report, and a peer whose clock is ahead. */
-const EXPIRY_NOTICE_MS = 300_000;
+const CREDENTIAL_EXPIRY_NOTICE_MS = 300_000;
 
-export function ownReport({
+export function buildOwnHostReport({
   figures,
   labels,
   view,
@@ -15,14 +15,16 @@ export function ownReport({
 }: ProtocolDependencies): HostReport {
   const guests = [...view.guests.values()];
   const guestBytes = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  const { shutdown } = view;
+  const { shutdownStage } = view;
   const report: HostReport = {
     ...figures(),
     labels,
     guests: guests.length,
     guestBytes,
-    ...(shutdown && { shutdown }),
-    ...(view.credentialsExpireWithin(EXPIRY_NOTICE_MS) && { hasExpiringCredentials: true }),
+    ...(shutdownStage && { shutdown: shutdownStage }),
+    ...(view.credentialsExpireWithin(CREDENTIAL_EXPIRY_NOTICE_MS) && {
+      hasExpiringCredentials: true,
+    }),
   };
   if (!memoryLimitBytes) return report;
   const memoryBytes = Math.min(report.memoryBytes, memoryLimitBytes);
@@ -40,7 +42,7 @@ export function hasChangedSignificantly(before: HostReport, now: HostReport): bo
     before.guests !== now.guests ||
     before.guestBytes !== now.guestBytes ||
     Math.abs(before.roomBytes - now.roomBytes) > FREE_MEMORY_CHANGE_SHARE * now.memoryBytes ||
-    Math.abs(before.load - now.load) > LOAD_SHARE * now.processors
+    Math.abs(before.load - now.load) > LOAD_CHANGE_SHARE * now.processors
   );
 }
 

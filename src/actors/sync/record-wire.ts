@@ -8,8 +8,8 @@ import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';
 import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
-import { BUCKETS_MAX, RECORDS_MAX } from '../../protocols/sync/records.ts';
-import { isCount, tryDecode } from '../membership/wire.ts';
+import { BUCKETS_MAX, RECORDS_PER_MESSAGE_MAX } from '../../protocols/sync/records.ts';
+import { isSafeCounter, tryDecode } from '../membership/wire.ts';
 
 /**
  * The limit for a record's body plus signature, chosen so that a full batch fits one control frame.
@@ -42,9 +42,9 @@ export function decodeRecords(body: Uint8Array): RecordMessage | null {
   return {
     type: 'records',
     records: (records.records ?? [])
-      .slice(0, RECORDS_MAX)
+      .slice(0, RECORDS_PER_MESSAGE_MAX)
       .flatMap((each) => signedRecordFromWire(each) ?? []),
-    wanted: (records.wanted ?? []).slice(0, RECORDS_MAX),
+    wanted: (records.wanted ?? []).slice(0, RECORDS_PER_MESSAGE_MAX),
   };
 }
 
@@ -64,7 +64,9 @@ function signedRecordFromWire(wire: dwcp.ISignedRecord): TransmittedRecord | nul
   const [body, proof] = [new Uint8Array(wire.body ?? []), new Uint8Array(wire.proof ?? [])];
   const record = { ...versionFromWire(wire), body, proof, ageMs: wire.ageMs ?? 0 };
   const fits = body.length + proof.length <= RECORD_BYTES_MAX;
-  return fits && isCount(record.version) && isCount(record.ageMs * 1_000) ? record : null;
+  return fits && isSafeCounter(record.version) && isSafeCounter(record.ageMs * 1_000)
+    ? record
+    : null;
 }
 
 export function encodeReport(report: HostReport): Uint8Array {
@@ -89,21 +91,21 @@ function reportFromWire(wire: dwcp.IRecordReport): HostReport {
   const load = wire.load ?? 0;
   const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
   return {
-    labels: printable(wire.labels ?? {}),
+    labels: replaceControlChars(wire.labels ?? {}),
     processors: wire.processors ?? 0,
     load: Number.isFinite(load) ? load : 0,
     memoryBytes: wire.memoryBytes ?? 0,
     roomBytes: wire.roomBytes ?? 0,
     guests: wire.guests ?? 0,
     guestBytes: wire.guestBytes ?? 0,
-    versions: printable(wire.versions ?? {}),
+    versions: replaceControlChars(wire.versions ?? {}),
     ...(shutdown && { shutdown }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
   };
 }
 
 /** Replaces control characters, because another host's text is printed to terminals. */
-function printable(texts: Readonly<Record<string, string>>): Record<string, string> {
+function replaceControlChars(texts: Readonly<Record<string, string>>): Record<string, string> {
   const clean = (text: string): string => text.replace(/\p{Cc}/gu, '?');
   return Object.fromEntries(Object.entries(texts).map(([key, text]) => [clean(key), clean(text)]));
 }

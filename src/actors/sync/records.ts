@@ -4,32 +4,36 @@
  */
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { RecordInput } from '../../protocols/sync/record-types.ts';
-import { predatesBoot, Records, ROUND_US } from '../../protocols/sync/records.ts';
-import { firstBeatUs } from '../../util/beat.ts';
+import {
+  GOSSIP_ROUND_INTERVAL_US,
+  HostRecordGossip,
+  predatesBoot,
+} from '../../protocols/sync/records.ts';
+import { firstAlignedTickUs } from '../../util/beat.ts';
 import type { ActorContext } from '../host/system.ts';
-import { type HostsMessage, spawnBody } from '../membership/actor-body.ts';
+import { type HostsChangedMessage, spawnHostWatchingActor } from '../membership/actor-body.ts';
 import type { Protocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
-import { hasChangedSignificantly, isImplausible, ownReport } from './own-report.ts';
+import { buildOwnHostReport, hasChangedSignificantly, isImplausible } from './own-report.ts';
 import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './record-wire.ts';
 
-type RecordActorMessage = PeerEvent | HostsMessage | { readonly type: 'round' | 'announce' };
+type RecordActorMessage = PeerEvent | HostsChangedMessage | { readonly type: 'round' | 'announce' };
 type Context = ActorContext<RecordActorMessage>;
 
-export const recordsProtocol: Protocol = {
-  prefix: 'records',
+export const hostRecordsProtocol: Protocol = {
+  routePrefix: 'records',
   spawn: (host, dependencies) =>
-    spawnBody<RecordActorMessage>(
+    spawnHostWatchingActor<RecordActorMessage>(
       host,
       'records',
       dependencies.group,
-      (context) => new RecordActor(dependencies, context),
+      (context) => new HostRecordActor(dependencies, context),
     ),
 };
 
-class RecordActor {
+class HostRecordActor {
   readonly #dependencies: ProtocolDependencies;
-  readonly #core: Records;
+  readonly #core: HostRecordGossip;
   readonly #peers = new Set<string>();
   /** Peers already logged for forwarding a forged record. Each is logged once per connection. */
   readonly #loggedForgers = new Set<string>();
@@ -37,14 +41,14 @@ class RecordActor {
   constructor(dependencies: ProtocolDependencies, context: Context) {
     const { self, group, notary, random, view } = dependencies;
     this.#dependencies = dependencies;
-    this.#core = new Records({
+    this.#core = new HostRecordGossip({
       self,
       notary,
       bootCount: group.bootCount,
       random: random.stream('records'),
     });
-    view.onAnnounce = context.listener<void>(() => ({ type: 'announce' }));
-    view.recordOf = (host) => this.#recordOf(host, context.nowUs());
+    view.onShutdownAnnounced = context.listener<void>(() => ({ type: 'announce' }));
+    view.hostRecordOf = (host) => this.#recordOf(host, context.nowUs());
     context.setTimer('round', context.nowUs(), { type: 'round' });
   }
 
@@ -69,9 +73,13 @@ class RecordActor {
       case 'hosts':
         return { type: 'hosts', hosts: new Set(this.#dependencies.group.hosts()) };
       case 'round': {
-        context.setTimer('round', firstBeatUs(context.nowUs(), ROUND_US), event);
+        context.setTimer(
+          'round',
+          firstAlignedTickUs(context.nowUs(), GOSSIP_ROUND_INTERVAL_US),
+          event,
+        );
         const before = this.#recordOf(this.#dependencies.self, context.nowUs());
-        const now = ownReport(this.#dependencies);
+        const now = buildOwnHostReport(this.#dependencies);
         return {
           type: 'round',
           body: encodeReport(now),
@@ -79,7 +87,7 @@ class RecordActor {
         };
       }
       case 'announce':
-        return { type: 'announce', body: encodeReport(ownReport(this.#dependencies)) };
+        return { type: 'announce', body: encodeReport(buildOwnHostReport(this.#dependencies)) };
       case 'linkUp':
         return { type: 'peers', peers: [...this.#peers.add(event.peer)] };
       case 'linkDown':
@@ -105,14 +113,14 @@ class RecordActor {
     const report = hostRecord === null ? null : decodeReport(hostRecord.body);
     if (hostRecord === null || report === null) return null;
     const ageMs = Math.round((nowUs - hostRecord.writtenUs) / 1_000);
-    const { shutdown: _shutdown, hasExpiringCredentials: _expiring, ...returned } = report;
+    const { shutdown: _shutdown, hasExpiringCredentials: _expiring, ...reportAfterReboot } = report;
     // The log may learn of the host's return before its next record arrives.
-    const isBack = predatesBoot(
+    const hasRebooted = predatesBoot(
       hostRecord,
       this.#dependencies.applied.machine.bootOf(host)?.bootCount ?? 0,
     );
     return {
-      ...(isBack ? returned : report),
+      ...(hasRebooted ? reportAfterReboot : report),
       ageMs,
       isStale: this.#core.isStale(hostRecord, nowUs),
     };

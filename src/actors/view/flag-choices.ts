@@ -10,7 +10,7 @@ import type { MigrationObservation } from '../../protocols/rollout/rollout.ts';
  * How many migrations' flag choices are remembered, which is more than can be active at once. The
  * limit is needed because a refused migration never reports an end, so its entry would leak.
  */
-const REMEMBERED_MAX = 2048;
+const TRACKED_MIGRATIONS_MAX = 2048;
 const GIB = 2 ** 30;
 
 export interface MigrationObserved {
@@ -25,7 +25,7 @@ export class FlagChoices {
    * staged roll-outs.
    */
   isOn: (flag: Flag) => boolean = () => true;
-  readonly #chosen = new Map<string, Map<Flag, boolean>>();
+  readonly #flagsByMigration = new Map<string, Map<Flag, boolean>>();
 
   /**
    * Returns whether `flag` is on, and records that this migration counts toward the flag's roll-out
@@ -33,9 +33,12 @@ export class FlagChoices {
    */
   choose(flag: Flag, migrationId: string): boolean {
     const isOn = this.isOn(flag);
-    this.#chosen.set(migrationId, (this.#chosen.get(migrationId) ?? new Map()).set(flag, isOn));
-    const [oldest = ''] = this.#chosen.keys();
-    if (this.#chosen.size > REMEMBERED_MAX) this.#chosen.delete(oldest);
+    this.#flagsByMigration.set(
+      migrationId,
+      (this.#flagsByMigration.get(migrationId) ?? new Map()).set(flag, isOn),
+    );
+    const [oldest = ''] = this.#flagsByMigration.keys();
+    if (this.#flagsByMigration.size > TRACKED_MIGRATIONS_MAX) this.#flagsByMigration.delete(oldest);
     return isOn;
   }
 
@@ -50,11 +53,13 @@ export class FlagChoices {
     totalBytes,
   }: MigrationStatus): readonly MigrationObserved[] {
     if (receipt === null && phase !== 'failed' && phase !== 'cancelled') return [];
-    const chosen = this.#chosen.get(id) ?? [];
-    this.#chosen.delete(id);
+    const chosen = this.#flagsByMigration.get(id) ?? [];
+    this.#flagsByMigration.delete(id);
     if (phase === 'cancelled') return [];
-    const isSound = receipt !== null && receipt.differentPages === 0;
-    const msPerGib = isSound ? Math.round((receipt.totalMs * GIB) / Math.max(1, totalBytes)) : null;
+    const hasSucceededIntact = receipt !== null && receipt.differentPages === 0;
+    const msPerGib = hasSucceededIntact
+      ? Math.round((receipt.totalMs * GIB) / Math.max(1, totalBytes))
+      : null;
     return [...chosen].map(([flag, isOn]) => ({
       type: 'moved',
       flag,

@@ -32,22 +32,22 @@ const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cance
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
   /** For each guest, the machine facts that a destination must match. */
-  readonly machines: Map<string, Readonly<Record<string, string>>> = new Map();
+  readonly machineFactsByVm: Map<string, Readonly<Record<string, string>>> = new Map();
   /**
    * For each VM whose hypervisor reports them, the CPU features that it needs and what blocks its
    * migration.
    */
-  readonly needs: Map<string, GuestNeeds> = new Map();
+  readonly needsByVm: Map<string, GuestNeeds> = new Map();
   /**
    * The pid of each VM, by name, whose process may be running but has not answered since this agent
    * started.
    */
-  readonly silent: Map<string, number> = new Map();
+  readonly unresponsivePidByVm: Map<string, number> = new Map();
   /**
    * The VMs that are slow to start here. A quick start never appears. The pid is null while the
    * embedder prepares for the VM.
    */
-  readonly starting: Map<string, { readonly pid: number | null; readonly facts: VmFacts }> =
+  readonly slowStartingVms: Map<string, { readonly pid: number | null; readonly facts: VmFacts }> =
     new Map();
   /**
    * VMs whose process exited during an outgoing migration. They count as off only once that
@@ -55,22 +55,22 @@ export class NodeView {
    */
   readonly endedInMigration: Set<string> = new Set();
   /** The outgoing migrations that this agent took over from its previous run. */
-  readonly inherited: Set<string> = new Set();
+  readonly inheritedMigrationIds: Set<string> = new Set();
   /** Whether `guests` and `migrations` list all that this agent took over from its previous run. */
   isRecoveryListed: () => boolean = () => true;
   readonly links: Map<string, BulkLink> = new Map();
   /** For each peer whose link is down or cannot transfer VM memory, the error that says why. */
-  readonly problems: Map<string, DwcpError> = new Map();
+  readonly linkProblemByPeer: Map<string, DwcpError> = new Map();
   /** The effective bandwidth limit of each link, in bytes per second; 0 is unlimited. */
-  readonly bandwidth: Map<string, number> = new Map();
+  readonly bandwidthLimitByPeer: Map<string, number> = new Map();
   /** The mode that each peer's link last reported. A link with no entry is in its initial mode. */
-  readonly modes: Map<string, LinkModeStatus> = new Map();
+  readonly linkModeByPeer: Map<string, LinkModeStatus> = new Map();
   readonly migrations: Map<string, MigrationStatus> = new Map();
   readonly flags: FlagChoices = new FlagChoices();
   /** The health of suspect and dead hosts. All other hosts are alive. */
-  readonly unhealthy: Map<string, HostHealth> = new Map();
+  readonly unhealthyHosts: Map<string, HostHealth> = new Map();
   /** Returns the latest status record that a host published about itself, or null if none came. */
-  recordOf: (host: string) => HostRecord | null = () => null;
+  hostRecordOf: (host: string) => HostRecord | null = () => null;
   /** Whether a host is closed for maintenance. */
   isDrained: (host: string) => boolean = () => false;
   /** Whether fencing would restart the VM elsewhere if this host died. */
@@ -78,8 +78,8 @@ export class NodeView {
   /** What the embedder does before a VM may run here. */
   preparations: Preparations = { isNeeded: () => false, prepare: () => () => {} };
   /** How far this host's own shutdown has come. Null unless it has begun. */
-  shutdown: ShutdownStage | null = null;
-  onAnnounce: () => void = () => {};
+  shutdownStage: ShutdownStage | null = null;
+  onShutdownAnnounced: () => void = () => {};
   /** Why each VM that this host is restarting has not started. */
   restartObstacles: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
@@ -87,7 +87,7 @@ export class NodeView {
   /** Whether this host's own credentials will have expired by then, so that no peer can connect. */
   credentialsExpireWithin: (ms: number) => boolean = () => false;
   readonly events$: Subject<NodeEvent> = new Subject();
-  readonly #progress = new Map<string, Subject<MigrationStatus>>();
+  readonly #progressByMigration = new Map<string, Subject<MigrationStatus>>();
   #leader: string | null = null;
 
   /**
@@ -97,29 +97,29 @@ export class NodeView {
   showGuest(status: GuestStatus): void {
     const before = this.guests.get(status.name);
     this.guests.set(status.name, status);
-    const isKnown =
+    const isUnchanged =
       before?.state === status.state &&
       before.migrationId === status.migrationId &&
       before.epoch === status.epoch &&
       before.pid === status.pid;
-    if (!isKnown) this.events$.next({ type: 'guest', guest: status.name, status });
+    if (!isUnchanged) this.events$.next({ type: 'guest', guest: status.name, status });
   }
 
   hideGuest(guest: string): void {
-    this.needs.delete(guest);
+    this.needsByVm.delete(guest);
     if (this.guests.delete(guest)) this.events$.next({ type: 'guest', guest, status: null });
   }
 
   showMember(host: string, health: HostHealth): void {
-    if (health === 'alive') this.unhealthy.delete(host);
-    else this.unhealthy.set(host, health);
+    if (health === 'alive') this.unhealthyHosts.delete(host);
+    else this.unhealthyHosts.set(host, health);
     this.events$.next({ type: 'member', host, health });
   }
 
   /** Forgets the health of hosts that left the cluster. */
   setMembers(hosts: readonly string[]): void {
-    for (const host of this.unhealthy.keys())
-      if (!hosts.includes(host)) this.unhealthy.delete(host);
+    for (const host of this.unhealthyHosts.keys())
+      if (!hosts.includes(host)) this.unhealthyHosts.delete(host);
   }
 
   showLeader({ leader, term }: GroupView): void {
@@ -129,9 +129,9 @@ export class NodeView {
   }
 
   announce(stage: ShutdownStage): void {
-    if (this.shutdown === stage) return;
-    this.shutdown = stage;
-    this.onAnnounce();
+    if (this.shutdownStage === stage) return;
+    this.shutdownStage = stage;
+    this.onShutdownAnnounced();
   }
 
   openMigrations(): readonly MigrationStatus[] {
@@ -150,10 +150,10 @@ export class NodeView {
 
   /** The stream of one migration's status; completes with the migration. */
   progressOf(migrationId: string): Subject<MigrationStatus> {
-    let subject = this.#progress.get(migrationId);
+    let subject = this.#progressByMigration.get(migrationId);
     if (subject === undefined) {
       subject = new Subject();
-      this.#progress.set(migrationId, subject);
+      this.#progressByMigration.set(migrationId, subject);
     }
     return subject;
   }
@@ -164,31 +164,31 @@ export class NodeView {
     for (const id of this.migrations.keys()) {
       if (this.migrations.size <= MIGRATIONS_KEPT_MAX) break;
       const isOpen =
-        this.#progress.has(id) || this.migrations.get(id)?.isWaiting || this.isHeld(id);
+        this.#progressByMigration.has(id) || this.migrations.get(id)?.isWaiting || this.isHeld(id);
       if (!isOpen) this.migrations.delete(id);
     }
-    this.#progress.get(status.migrationId)?.next(status);
+    this.#progressByMigration.get(status.migrationId)?.next(status);
     this.events$.next({ type: 'migration', status });
   }
 
   /** Completes every stream when the node stops. */
   close(): void {
-    for (const migrationId of [...this.#progress.keys()]) this.complete(migrationId);
+    for (const migrationId of [...this.#progressByMigration.keys()]) this.complete(migrationId);
     this.events$.complete();
   }
 
   complete(migrationId: string): void {
-    this.#progress.get(migrationId)?.complete();
-    this.#progress.delete(migrationId);
+    this.#progressByMigration.get(migrationId)?.complete();
+    this.#progressByMigration.delete(migrationId);
   }
 }
 
 export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePolicy): PeerStatus {
-  const modes = view.modes.get(id);
+  const modes = view.linkModeByPeer.get(id);
   const bulk = view.links.get(id);
   const counters = bulk?.counters();
-  const inUse = new Set(bulk?.lanes().lanes.map((lane) => lane.congestionControl));
-  const problem = view.problems.get(id);
+  const congestionControls = new Set(bulk?.lanes().lanes.map((lane) => lane.congestionControl));
+  const problem = view.linkProblemByPeer.get(id);
   return {
     id,
     connected: counters !== undefined,
@@ -199,8 +199,8 @@ export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePoli
     encryption: counters === undefined ? null : cipherName(counters.keyBits),
     ...transportOf(counters),
     rdma: counters?.rdma ?? NO_RDMA_COUNTERS,
-    congestionControl: inUse.size === 0 ? null : [...inUse].join(', '),
-    maxBandwidth: view.bandwidth.get(id) ?? 0,
+    congestionControl: congestionControls.size === 0 ? null : [...congestionControls].join(', '),
+    maxBandwidth: view.bandwidthLimitByPeer.get(id) ?? 0,
     wireBytesSent: counters?.wireBytesSent ?? 0,
     wireBytesReceived: counters?.wireBytesReceived ?? 0,
     chunksReinjected: counters?.chunksReinjected ?? 0,

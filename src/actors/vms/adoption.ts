@@ -35,15 +35,15 @@ export interface AdoptionDependencies {
   readonly offRecords: OffRecords;
 }
 
-export interface Candidate extends AdoptedVm {
+export interface AdoptionCandidate extends AdoptedVm {
   /** Finds or starts the guest. */
   readonly open: (done: Completion<Guest>) => void;
   /** Called every few seconds while the embedder prepares for the VM. */
-  readonly onWait?: () => void;
+  readonly onStillPreparing?: () => void;
 }
 
-interface Run {
-  readonly candidate: Candidate;
+interface AdoptionRun {
+  readonly candidate: AdoptionCandidate;
   readonly core: Adopt;
   readonly done: Completion<string>;
   guest: Guest | null;
@@ -53,7 +53,7 @@ interface Run {
 export class Adoption {
   readonly #dependencies: AdoptionDependencies;
   /** Names with an adoption in progress. A second adoption could undo the first adoption's registration. */
-  readonly #names = new Set<string>();
+  readonly #busyVmNames = new Set<string>();
 
   constructor(dependencies: AdoptionDependencies) {
     this.#dependencies = dependencies;
@@ -61,21 +61,21 @@ export class Adoption {
 
   /** The VMs that may get a process here at any moment. */
   get opening(): ReadonlySet<string> {
-    return this.#names;
+    return this.#busyVmNames;
   }
 
   /** Completes with the guest's name once it is managed here. */
-  adopt(candidate: Candidate, done: Completion<string>): void {
+  adopt(candidate: AdoptionCandidate, done: Completion<string>): void {
     const { name } = candidate;
     const { host, view } = this.#dependencies;
-    const pid = view.silent.get(name);
+    const pid = view.unresponsivePidByVm.get(name);
     // Refuse if an unresponsive process of this VM exists here. Registering in the log would not
     // prevent a second copy, because the log already names this host as the owner.
     if (pid !== undefined) return done(failed(mayAlreadyRunError(name, host, pid)));
-    if (this.#names.has(name) || view.guests.has(name)) {
+    if (this.#busyVmNames.has(name) || view.guests.has(name)) {
       return done(failed(guestStateError(`"${name}" is already managed here`)));
     }
-    this.#names.add(name);
+    this.#busyVmNames.add(name);
     const core = new Adopt(candidate, host, (entry) => this.#verdictOnRegistered(entry));
     const preparation = this.#preparationTime(name);
     this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
@@ -95,23 +95,28 @@ export class Adoption {
    */
   giveUp(vm: string, isConfirmedOff: boolean, done: Completion<unknown>): void {
     const { host, ownership, view } = this.#dependencies;
-    const logged = ownership.get(vm);
-    const mayBeHere = this.#names.has(vm) || view.guests.has(vm) || view.silent.has(vm);
-    if (logged === null) return done(succeeded(null));
-    const verdict = this.#verdict(logged);
+    const ownershipEntry = ownership.get(vm);
+    const mayBeHere =
+      this.#busyVmNames.has(vm) || view.guests.has(vm) || view.unresponsivePidByVm.has(vm);
+    if (ownershipEntry === null) return done(succeeded(null));
+    const verdict = this.#verdict(ownershipEntry);
     if (mayBeHere || verdict === 'migrating' || (isConfirmedOff && this.#isArriving(vm))) {
       return done(failed(guestStateError(`"${vm}" may already be running on "${host}"`)));
     }
-    if (verdict === 'mayRun' && !isConfirmedOff && logged.owner === host) {
+    if (verdict === 'mayRun' && !isConfirmedOff && ownershipEntry.owner === host) {
       return done(failed(mayStillRunError(vm, host)));
     }
     // Keep a VM of this name from starting until the log answers, because the pending `unregister`
     // would remove the new VM's log entry.
-    this.#names.add(vm);
-    ownership.propose({ type: 'unregister', vm, host, epoch: logged.epoch }, null, (answered) => {
-      this.#names.delete(vm);
-      done(answered);
-    });
+    this.#busyVmNames.add(vm);
+    ownership.propose(
+      { type: 'unregister', vm, host, epoch: ownershipEntry.epoch },
+      null,
+      (answered) => {
+        this.#busyVmNames.delete(vm);
+        done(answered);
+      },
+    );
   }
 
   /** Whether a migration of the VM from or to this host is under way. */
@@ -119,25 +124,25 @@ export class Adoption {
     return this.#dependencies.view.openMigrations().some(({ guest }) => guest === vm);
   }
 
-  #open({ name, open, isDomain }: Candidate, done: Completion<Guest>): void {
+  #open({ name, open, isDomain }: AdoptionCandidate, done: Completion<Guest>): void {
     if (!isDomain) return open(done);
     this.#dependencies.offRecords.drop(name, (dropped) =>
       dropped.ok ? open(done) : done(dropped),
     );
   }
 
-  #step(run: Run, input: AdoptInput): void {
+  #step(run: AdoptionRun, input: AdoptInput): void {
     for (const effect of run.core.step(input)) this.#perform(run, effect);
   }
 
-  #perform(run: Run, effect: AdoptEffect): void {
+  #perform(run: AdoptionRun, effect: AdoptEffect): void {
     const { ownership, offRecords, view } = this.#dependencies;
-    const { name, onWait } = run.candidate;
+    const { name, onStillPreparing } = run.candidate;
     const step = (input: AdoptInput): void => this.#step(run, input);
     switch (effect.type) {
       case 'prepare':
         run.endPreparation = view.preparations.prepare(
-          { vm: name, from: null, onWait },
+          { vm: name, from: null, onWait: onStillPreparing },
           (outcome) => step({ type: 'prepared', outcome }),
         );
         return;
@@ -163,7 +168,7 @@ export class Adoption {
       case 'unregister':
         return this.#unregister(name, effect.epoch);
       case 'finish':
-        this.#names.delete(name);
+        this.#busyVmNames.delete(name);
         run.endPreparation?.();
         return run.done(effect.outcome);
     }
@@ -215,7 +220,7 @@ export class Adoption {
   }
 }
 
-function guestOf({ guest }: Run): Guest {
+function guestOf({ guest }: AdoptionRun): Guest {
   assert(guest !== null, 'the guest was opened');
   return guest;
 }

@@ -1,21 +1,26 @@
 /** Decides whether a VM may boot on a given host, and from which disk files. */
 
-import { withImage } from '../../hypervisors/qemu/launch/replace-image.ts';
+import { withReplacedImage } from '../../hypervisors/qemu/launch/replace-image.ts';
 import { refusePassthroughTpm, tpmDirectoryOf } from '../../hypervisors/qemu/tpm/arguments.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { StoredSpec, VmPorts, VmSpec } from '../../ports/vms.ts';
 import {
   type CurrentDisks,
   currentDisks,
-  type TrackedDisk,
+  type DeclaredDiskImage,
 } from '../../protocols/ownership/history/current-disks.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { refusalOfUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
+import { unconfirmedStartError } from '../../protocols/recovery/unconfirmed.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
-import { boundHost, refusalToBoot } from '../../protocols/vms/domains/boot.ts';
+import { onlyBootableHost, refusalToBoot } from '../../protocols/vms/domains/boot.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { acceptSpec, checkImages, type Definition, topFilesOf } from '../definitions/definition.ts';
+import {
+  acceptSpec,
+  checkLocalDisksCurrent,
+  type Definition,
+  writableImagesOf,
+} from '../definitions/definition.ts';
 import type { VolumeRegistry } from '../volumes/registry.ts';
 
 /** What a host knows about where the current disks of VMs are. */
@@ -35,9 +40,10 @@ export function definitionOf(vm: string, submittedSpec: VmSpec, facts: DiskFacts
   if (submittedSpec.kind === 'memory') return { spec: submittedSpec, images: null };
   const { disksAreCurrent: areCurrent = false, ...spec } = submittedSpec;
   refusePassthroughTpm(vm, spec.args);
-  if (!areCurrent) refuseOtherCopy(vm, spec, facts);
+  if (!areCurrent) refuseIfDiskIsElsewhere(vm, spec, facts);
   const host = facts.self;
-  const images = spec.localDisks.length > 0 ? { host, epoch: lastEpoch(vm, host, facts) } : null;
+  const images =
+    spec.localDisks.length > 0 ? { host, epoch: latestKnownEpoch(vm, host, facts) } : null;
   const revision = facts.machine.histories.get(vm)?.revision ?? 0;
   return revision === 0 ? { spec, images } : { spec, images, disks: { revision, areCurrent } };
 }
@@ -46,7 +52,11 @@ export function definitionOf(vm: string, submittedSpec: VmSpec, facts: DiskFacts
  * Only the operator knows whether this host's file is a copy of a stopped VM's disk, or an unused
  * image. Under PBFT, other voters repeat a definition without having its files.
  */
-function refuseOtherCopy(vm: string, { localDisks }: QemuSpec, { self, machine }: DiskFacts): void {
+function refuseIfDiskIsElsewhere(
+  vm: string,
+  { localDisks }: QemuSpec,
+  { self, machine }: DiskFacts,
+): void {
   if (machine.get(vm) !== null || machine.eraVoting.era.engine === 'pbft') return;
   for (const { file, host, movedAt } of machine.histories.get(vm)?.images ?? []) {
     if (!localDisks.includes(file) || host === null || host === self || movedAt > 0) continue;
@@ -59,10 +69,14 @@ function refuseOtherCopy(vm: string, { localDisks }: QemuSpec, { self, machine }
 }
 
 /** The only host that has the VM's current disks; null when every host sees them. */
-export function diskHost(vm: string, definition: Definition, facts: DiskFacts): string | null {
+export function hostWithCurrentDisks(
+  vm: string,
+  definition: Definition,
+  facts: DiskFacts,
+): string | null {
   const { spec } = definition;
   if (spec.kind === 'libvirt')
-    return boundHost(
+    return onlyBootableHost(
       facts.volumes?.withProvenDisks(vm, spec) ?? spec,
       facts.machine.histories.get(vm),
     );
@@ -78,27 +92,28 @@ export function diskHost(vm: string, definition: Definition, facts: DiskFacts): 
  * Throws a `DwcpError` if the VM must not boot there. It is called when a host is chosen, again on
  * that host just before it registers the VM, and in a failover after that host has taken ownership.
  */
-export function bootSpec(
+export function resolveBootSpec(
   vm: string,
   definition: Definition,
   host: string,
   facts: DiskFacts,
 ): StoredSpec {
-  const unconfirmed = refusalOfUnconfirmed(vm, facts.machine);
+  const unconfirmed = unconfirmedStartError(vm, facts.machine);
   if (unconfirmed !== null) throw unconfirmed;
   if (definition.spec.kind === 'libvirt') {
-    const proven = facts.volumes?.withProvenDisks(vm, definition.spec) ?? definition.spec;
-    const refusal = refusalToBoot(vm, proven, host, facts.machine.histories.get(vm));
+    const specWithProvenDisks =
+      facts.volumes?.withProvenDisks(vm, definition.spec) ?? definition.spec;
+    const refusal = refusalToBoot(vm, specWithProvenDisks, host, facts.machine.histories.get(vm));
     if (refusal !== null) throw refusal;
     return definition.spec;
   }
-  const spec = currentSpec(vm, definition, host, facts);
+  const spec = specWithCurrentImages(vm, definition, host, facts);
   if (spec.kind === 'memory' || !isTpmNew(vm, spec, definition, facts)) return spec;
   return { ...spec, mayCreateTpm: true };
 }
 
 /** The spec with the paths of the current images. Throws unless `host` has them. */
-export function currentSpec(
+export function specWithCurrentImages(
   vm: string,
   definition: Definition,
   host: string,
@@ -120,15 +135,15 @@ export function currentSpec(
     );
   }
   const { followed } = disks;
-  const isPlaced = (file: string): boolean =>
+  const hasKnownHost = (file: string): boolean =>
     followed.some(({ declaredFile, image }) => declaredFile === file && image.host !== null);
   // A restored definition also declares the files that its disks had before they migrated.
   const isUnused = (file: string): boolean =>
-    spec.localDisks.some(isPlaced) &&
-    !topFilesOf(spec.args).includes(file) &&
+    spec.localDisks.some(hasKnownHost) &&
+    !writableImagesOf(spec.args).includes(file) &&
     !spec.args.some((arg) => arg.includes(file));
-  if (!spec.localDisks.every((file) => isPlaced(file) || isUnused(file)))
-    checkImages(vm, definition, host, lastEpoch(vm, host, facts));
+  if (!spec.localDisks.every((file) => hasKnownHost(file) || isUnused(file)))
+    checkLocalDisksCurrent(vm, definition, host, latestKnownEpoch(vm, host, facts));
   for (const disk of followed) checkTrackedDisk(vm, disk, spec, host, facts.machine);
   const current = followed.reduce(withCurrentImage, spec);
   for (const disk of followed) checkImageReplaced(vm, disk, current, definition);
@@ -139,17 +154,19 @@ export function currentSpec(
  * The images that a snapshot may have covered unknown to the log, because the VM died first or its
  * agent was down. None if the operator has declared the disks current since the VM last ran.
  */
-export function maybeCoveredImages(
+export function maybeSnapshottedImages(
   spec: StoredSpec,
   definition: Definition | null,
   history: VmHistory | null,
 ): readonly string[] {
   if (spec.kind !== 'qemu' || definition === null) return [];
   if (history === null || isDeclaredCurrent(definition, history)) return [];
-  return topFilesOf(spec.args).filter((top) => history.images.some(({ file }) => file === top));
+  return writableImagesOf(spec.args).filter((top) =>
+    history.images.some(({ file }) => file === top),
+  );
 }
 
-export function unloggedSnapshot(vm: string, disk: string, overlay: string): DwcpError {
+export function unloggedSnapshotError(vm: string, disk: string, overlay: string): DwcpError {
   return disksNotCurrentError(
     vm,
     `${overlay} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`,
@@ -174,19 +191,23 @@ function isTpmNew(vm: string, spec: QemuSpec, definition: Definition, facts: Dis
 function disksOf(vm: string, { spec, disks }: Definition, { machine }: DiskFacts): CurrentDisks {
   const { args = [], sharedDisks = [], localDisks = [] } = spec.kind === 'qemu' ? spec : {};
   const { revision = 0, areCurrent = false } = disks ?? {};
-  const files = { sharedFiles: sharedDisks, localFiles: localDisks, topFiles: topFilesOf(args) };
+  const files = {
+    sharedFiles: sharedDisks,
+    localFiles: localDisks,
+    topFiles: writableImagesOf(args),
+  };
   return currentDisks({ ...files, revision, areCurrent }, machine.histories.get(vm));
 }
 
 function checkTrackedDisk(
   vm: string,
-  { declaredFile, image }: TrackedDisk,
+  { declaredFile, image }: DeclaredDiskImage,
   { sharedDisks }: QemuSpec,
   host: string,
   machine: OwnershipMachine,
 ): void {
-  const place = image.host === null ? image.file : `${image.file} on "${image.host}"`;
-  const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${place}`;
+  const imageLocation = image.host === null ? image.file : `${image.file} on "${image.host}"`;
+  const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${imageLocation}`;
   if (image.host !== null && image.host !== host) {
     throw disksNotCurrentError(vm, `${what}, not on "${host}"`, `Start the VM on "${image.host}".`);
   }
@@ -211,15 +232,15 @@ function checkTrackedDisk(
  */
 function checkImageReplaced(
   vm: string,
-  { declaredFile, image }: TrackedDisk,
+  { declaredFile, image }: DeclaredDiskImage,
   { args }: QemuSpec,
   { disks }: Definition,
 ): void {
   if (image.file === declaredFile) return;
-  const topFiles = topFilesOf(args);
+  const topFiles = writableImagesOf(args);
   const hasMovedSince = image.drive !== null && image.movedAt > (disks?.revision ?? 0);
-  const isMissed = hasMovedSince && !topFiles.includes(image.file);
-  if (!isMissed && !topFiles.includes(declaredFile)) return;
+  const isNewImageMissing = hasMovedSince && !topFiles.includes(image.file);
+  if (!isNewImageMissing && !topFiles.includes(declaredFile)) return;
   const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${image.file}`;
   throw disksNotCurrentError(
     vm,
@@ -227,15 +248,16 @@ function checkImageReplaced(
   );
 }
 
-function withCurrentImage(spec: QemuSpec, { declaredFile, image }: TrackedDisk): QemuSpec {
+function withCurrentImage(spec: QemuSpec, { declaredFile, image }: DeclaredDiskImage): QemuSpec {
   const declared = (files: readonly string[], isHere: boolean): readonly string[] => [
     ...files.filter((file) => file !== image.file),
     ...(isHere ? [image.file] : []),
   ];
-  const isReplaced = image.file !== declaredFile && topFilesOf(spec.args).includes(declaredFile);
+  const isReplaced =
+    image.file !== declaredFile && writableImagesOf(spec.args).includes(declaredFile);
   return {
     ...spec,
-    args: isReplaced ? withImage(spec.args, declaredFile, image) : spec.args,
+    args: isReplaced ? withReplacedImage(spec.args, declaredFile, image) : spec.args,
     sharedDisks: declared(spec.sharedDisks, image.host === null),
     localDisks: declared(spec.localDisks, image.host !== null),
   };
@@ -245,7 +267,11 @@ function withCurrentImage(spec: QemuSpec, { declaredFile, image }: TrackedDisk):
  * The VM's latest known ownership epoch, which rises with each new owner. It reveals whether the VM
  * ran elsewhere since its local disks were declared. 0 if neither the log nor this host knows it.
  */
-function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: DiskFacts): number {
+function latestKnownEpoch(
+  vm: string,
+  host: string,
+  { self, machine, lastImageEpoch }: DiskFacts,
+): number {
   const entry = machine.get(vm);
   // Ignore the VM's ownership epoch if it rose only because `host` itself registered the VM in
   // order to start it. The VM did not change hosts then, even if that host's agent died before the

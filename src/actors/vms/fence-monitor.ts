@@ -5,7 +5,7 @@ import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
 import type { FencingDependencies } from './fencing.ts';
 
-export interface MonitorDependencies
+export interface FenceMonitorDependencies
   extends Pick<FencingDependencies, 'knowledge' | 'settings' | 'warn'> {
   readonly monitor: NonNullable<VmPorts['monitorFence']>;
   readonly view: NodeView;
@@ -18,7 +18,7 @@ type Message =
 type Context = ActorContext<Message>;
 
 export function fenceMonitorActor(
-  dependencies: MonitorDependencies,
+  dependencies: FenceMonitorDependencies,
 ): SpawnOptions<FenceMonitor, Message> {
   return {
     name: 'fence-monitor',
@@ -28,33 +28,34 @@ export function fenceMonitorActor(
       actor.receive(message, context);
       return actor;
     },
-    onStop: (actor) => actor.killTest(),
+    onStop: (actor) => actor.killRunningTest(),
   };
 }
 
 class FenceMonitor {
-  killTest: () => void = () => {};
-  readonly #dependencies: MonitorDependencies;
-  #untested: string[] = [];
+  killRunningTest: () => void = () => {};
+  readonly #dependencies: FenceMonitorDependencies;
+  #untestedHosts: string[] = [];
 
-  constructor(dependencies: MonitorDependencies, context: Context) {
+  constructor(dependencies: FenceMonitorDependencies, context: Context) {
     this.#dependencies = dependencies;
     context.setTimer('next', context.nowUs(), { type: 'round' });
   }
 
   receive(message: Message, context: Context): void {
     const { knowledge, settings, monitor } = this.#dependencies;
-    if (message.type === 'late') return context.effect(this.killTest);
+    if (message.type === 'late') return context.effect(this.killRunningTest);
     if (message.type === 'tested') this.#onTestResult(message.host, message.outcome, context);
-    else this.#untested = Object.keys(settings.hosts).filter((host) => host !== knowledge.self);
-    const host = this.#untested.shift();
-    const after = (ms: number): number => context.nowUs() + ms * 1000;
+    else
+      this.#untestedHosts = Object.keys(settings.hosts).filter((host) => host !== knowledge.self);
+    const host = this.#untestedHosts.shift();
+    const deadlineUsAfter = (ms: number): number => context.nowUs() + ms * 1000;
     if (host === undefined)
-      return context.setTimer('next', after(settings.monitorMs), { type: 'round' });
-    context.setTimer('next', after(settings.timeoutMs), { type: 'late' });
-    const tested = context.completion<void>((outcome) => ({ type: 'tested', host, outcome }));
+      return context.setTimer('next', deadlineUsAfter(settings.monitorMs), { type: 'round' });
+    context.setTimer('next', deadlineUsAfter(settings.timeoutMs), { type: 'late' });
+    const onTestDone = context.completion<void>((outcome) => ({ type: 'tested', host, outcome }));
     context.effect(() => {
-      this.killTest = monitor(host, tested);
+      this.killRunningTest = monitor(host, onTestDone);
     });
   }
 

@@ -8,7 +8,7 @@ import type { Fencing, VmPorts } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
 import { HostFencer, type HostFencerInput, hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
-import { nextBeatUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/beat.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
@@ -17,9 +17,9 @@ export interface FencingDependencies extends Pick<VmPorts, 'fence'> {
   readonly settings: Required<Fencing>;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
-  readonly pokeLog: () => void;
+  readonly catchUpLog: () => void;
   /** Tells all hosts why the VM has not started. */
-  readonly showObstacle: (vm: string, obstacle: string) => void;
+  readonly publishObstacle: (vm: string, obstacle: string) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
@@ -43,7 +43,7 @@ const POLL_INTERVAL_US = 1_000_000;
  * The check interval while a fencing command runs, so that it is killed quickly if its host comes
  * back.
  */
-const WATCH_EVERY_US = 50_000;
+const COMMAND_POLL_INTERVAL_US = 50_000;
 const MAILBOX_LIMIT = 4_096;
 
 export function fencingActor(
@@ -64,14 +64,14 @@ export function fencingActor(
 class FencingActor {
   readonly #dependencies: FencingDependencies;
   readonly #fencer: HostFencer<FenceCompletion>;
-  readonly #queue: FailoverQueue;
+  readonly #failoverQueue: FailoverQueue;
   /** The kill function of each running command, by run number. */
-  readonly #kills = new Map<number, () => void>();
+  readonly #killersByRun = new Map<number, () => void>();
 
   constructor(dependencies: FencingDependencies, context: Context) {
     this.#dependencies = dependencies;
     this.#fencer = new HostFencer(dependencies.knowledge, dependencies.settings);
-    this.#queue = new FailoverQueue(dependencies.knowledge, dependencies.priorityOf);
+    this.#failoverQueue = new FailoverQueue(dependencies.knowledge, dependencies.priorityOf);
     if (hasFencing(dependencies.settings)) schedulePoll(context);
   }
 
@@ -85,12 +85,12 @@ class FencingActor {
         this.#stepFencer({ type: 'look', nowUs }, context);
         return this.#stepQueue({ type: 'due', hosts: this.#fencer.hostsDueForFencing }, context);
       case 'watchCommands':
-        if (this.#kills.size > 0) watchLater(context);
+        if (this.#killersByRun.size > 0) scheduleCommandPoll(context);
         return this.#stepFencer({ type: 'look', nowUs }, context);
       case 'commandLate':
         return this.#kill(message.run, context);
       case 'commandEnded':
-        this.#kills.delete(message.run);
+        this.#killersByRun.delete(message.run);
         context.cancelTimer(`command ${message.run}`);
         return this.#stepFencer({ ...message, nowUs }, context);
       case 'slow':
@@ -104,7 +104,7 @@ class FencingActor {
    * could power a host off much later.
    */
   killCommands(): void {
-    for (const kill of this.#kills.values()) kill();
+    for (const kill of this.#killersByRun.values()) kill();
   }
 
   #stepFencer(input: HostFencerInput<FenceCompletion>, context: Context): void {
@@ -117,29 +117,33 @@ class FencingActor {
 
   #runCommand(run: number, host: string, context: Context): void {
     const { settings, fence, warn } = this.#dependencies;
-    const lateUs = context.nowUs() + settings.timeoutMs * 1000;
-    context.setTimer(`command ${run}`, lateUs, { type: 'commandLate', run });
-    watchLater(context);
-    const ended = context.completion<void>((outcome) => ({ type: 'commandEnded', run, outcome }));
+    const deadlineUs = context.nowUs() + settings.timeoutMs * 1000;
+    context.setTimer(`command ${run}`, deadlineUs, { type: 'commandLate', run });
+    scheduleCommandPoll(context);
+    const onCommandEnded = context.completion<void>((outcome) => ({
+      type: 'commandEnded',
+      run,
+      outcome,
+    }));
     context.effect(() => {
       warn({ audit: 'fencing', host }, 'running the fencing command');
-      this.#kills.set(run, fence(host, ended));
+      this.#killersByRun.set(run, fence(host, onCommandEnded));
     });
   }
 
   #kill(run: number, context: Context): void {
-    context.effect(() => this.#kills.get(run)?.());
+    context.effect(() => this.#killersByRun.get(run)?.());
   }
 
   #stepQueue(input: QueueInput, context: Context): void {
-    const { failOver, pokeLog, warn, showObstacle } = this.#dependencies;
-    for (const effect of this.#queue.step(input)) {
-      if (effect.type === 'pokeLog') context.effect(pokeLog);
+    const { failOver, catchUpLog, warn, publishObstacle } = this.#dependencies;
+    for (const effect of this.#failoverQueue.step(input)) {
+      if (effect.type === 'pokeLog') context.effect(catchUpLog);
       else if (effect.type === 'warn') {
         const { vm } = effect;
         const message = `cannot restart a VM of a dead host: ${effect.obstacle}`;
         context.effect(() => warn({ vm }, message));
-        context.effect(() => showObstacle(vm, effect.obstacle));
+        context.effect(() => publishObstacle(vm, effect.obstacle));
       } else {
         const { vm } = effect;
         const onAttemptDone = context.completion<void>((outcome) => ({
@@ -153,10 +157,10 @@ class FencingActor {
   }
 }
 
-function watchLater(context: Context): void {
-  context.setTimer('watch', context.nowUs() + WATCH_EVERY_US, { type: 'watchCommands' });
+function scheduleCommandPoll(context: Context): void {
+  context.setTimer('watch', context.nowUs() + COMMAND_POLL_INTERVAL_US, { type: 'watchCommands' });
 }
 
 function schedulePoll(context: Context): void {
-  context.setTimer('look', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
+  context.setTimer('look', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
 }

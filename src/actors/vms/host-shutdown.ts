@@ -26,7 +26,7 @@ export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> 
   readonly adoption: Adoption;
   readonly ownership: Ownership;
   /** This host's domains that may have a QEMU, and that `view` does not show yet. */
-  readonly unseenDomains: () => readonly string[];
+  readonly unlistedDomains: () => readonly string[];
   readonly placement: SpawnedPlacement;
 }
 
@@ -38,10 +38,10 @@ export type ShutdownMessage =
 type Context = ActorContext<ShutdownMessage>;
 
 const POLL_INTERVAL_US = 250_000;
-const QUORUM_WITHIN_MS = 3_000;
-const OPERATOR = 'shutdown';
+const BARRIER_TIMEOUT_MS = 3_000;
+const EVACUATION_OPERATOR = 'shutdown';
 /** For actions that the core repeats until they show an effect. */
-const IGNORE = (): void => {};
+const IGNORE_OUTCOME = (): void => {};
 
 export function shutdownActor(
   dependencies: ShutdownDependencies,
@@ -72,14 +72,16 @@ class ShutdownActor {
     const core = this.#core;
     if (message.type === 'planned') return this.#onPlanned(message.outcome, context);
     if (message.type === 'flush') {
-      const settled = context.completion<unknown>(() => ({ type: 'settled' }));
-      return context.effect(() => this.#catchUp(settled));
+      const onCaughtUp = context.completion<unknown>(() => ({ type: 'settled' }));
+      return context.effect(() => this.#catchUp(onCaughtUp));
     }
     if (message.type === 'prepare') this.#isPowerOff = message.isPowerOff === true;
     const effects = core.step(message.type === 'settled' ? 'settled' : this.#poll(context));
     const { progress } = core;
-    const last = this.#isPowerOff ? 'poweringOff' : 'rebooting';
-    context.effect(() => this.#dependencies.view.announce(progress.isOver ? last : 'stoppingVms'));
+    const finalPhase = this.#isPowerOff ? 'poweringOff' : 'rebooting';
+    context.effect(() =>
+      this.#dependencies.view.announce(progress.isOver ? finalPhase : 'stoppingVms'),
+    );
     for (const effect of effects) this.#perform(effect, context);
     if (message.type === 'prepare') context.effect(() => message.done(succeeded(progress)));
   }
@@ -88,28 +90,37 @@ class ShutdownActor {
     const { view, adoption } = this.#dependencies;
     const nowUs = context.nowUs();
     context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
-    const managed = [...view.guests.values()].map(
+    const managedVms = [...view.guests.values()].map(
       ({ name, state }): LocalVm => ({
         name,
         state: state === 'running' || state === 'paused' ? state : 'other',
       }),
     );
-    const unseen = this.#dependencies.unseenDomains();
-    const others = [...view.silent.keys(), ...adoption.opening, ...unseen].map(
-      (name): LocalVm => ({ name, state: 'other' }),
-    );
+    const unlistedDomains = this.#dependencies.unlistedDomains();
+    const otherVms = [
+      ...view.unresponsivePidByVm.keys(),
+      ...adoption.opening,
+      ...unlistedDomains,
+    ].map((name): LocalVm => ({ name, state: 'other' }));
     const migrations = view.openMigrations().map(({ migrationId, guest, side }): OpenMigration => {
       return { migrationId, vm: guest, isLeaving: side === 'source' && !view.isHeld(migrationId) };
     });
-    return { nowUs, vms: [...managed, ...others], migrations, planned: this.#plannedVms() };
+    return {
+      nowUs,
+      vms: [...managedVms, ...otherVms],
+      migrations,
+      plannedEvacuations: this.#plannedVms(),
+    };
   }
 
-  #plannedVms(): ShutdownInput['planned'] {
+  #plannedVms(): ShutdownInput['plannedEvacuations'] {
     const evacuation = this.#evacuation;
     if (evacuation === 'planning') return evacuation;
     const plan = this.#dependencies.placement.plans.list().find(({ id }) => id === evacuation?.id);
-    const open = plan?.moves.filter(({ state }) => state === 'waiting' || state === 'moving');
-    return open?.map(({ vm }) => vm) ?? [];
+    const unfinishedMigrations = plan?.moves.filter(
+      ({ state }) => state === 'waiting' || state === 'moving',
+    );
+    return unfinishedMigrations?.map(({ vm }) => vm) ?? [];
   }
 
   #perform(effect: ShutdownEffect, context: Context): void {
@@ -121,7 +132,7 @@ class ShutdownActor {
         return this.#endEvacuation(context);
       case 'cancel':
         return context.effect(() =>
-          node.tell({ ...effect, reason: cancelledByShutdownError(self), done: IGNORE }),
+          node.tell({ ...effect, reason: cancelledByShutdownError(self), done: IGNORE_OUTCOME }),
         );
       case 'log':
         return context.effect(() => warn({ vm: effect.vm }, effect.message));
@@ -132,8 +143,10 @@ class ShutdownActor {
         return context.effect(() => this.#resume(effect.vm));
       case 'pressButton':
       case 'kill': {
-        const stop = { guestName: effect.vm, force: effect.type === 'kill', isByHost: true };
-        return context.effect(() => node.tell({ type: 'stopGuest', ...stop, done: IGNORE }));
+        const stop = { guestName: effect.vm, force: effect.type === 'kill', isHostShutdown: true };
+        return context.effect(() =>
+          node.tell({ type: 'stopGuest', ...stop, done: IGNORE_OUTCOME }),
+        );
       }
     }
   }
@@ -146,7 +159,7 @@ class ShutdownActor {
 
   #catchUp(done: Completion<unknown>): void {
     const { self, ownership } = this.#dependencies;
-    ownership.propose({ type: 'barrier', host: self }, QUORUM_WITHIN_MS, done);
+    ownership.propose({ type: 'barrier', host: self }, BARRIER_TIMEOUT_MS, done);
   }
 
   #evacuate(context: Context): void {
@@ -154,22 +167,24 @@ class ShutdownActor {
     this.#evacuation = 'planning';
     const goal = { type: 'evacuate', subject: self, usesReserve: true } as const;
     const done = context.completion<Plan>((outcome) => ({ type: 'planned', outcome }));
-    const run: Completion<Plan> = (plan) => {
+    const runPlan: Completion<Plan> = (plan) => {
       if (!plan.ok) return done(plan);
       tellOrFail(
         placement.actor,
-        { type: 'run', planId: plan.value.id, operator: OPERATOR, done },
+        { type: 'run', planId: plan.value.id, operator: EVACUATION_OPERATOR, done },
         done,
       );
     };
-    context.effect(() => tellOrFail(placement.actor, { type: 'propose', goal, done: run }, done));
+    context.effect(() =>
+      tellOrFail(placement.actor, { type: 'propose', goal, done: runPlan }, done),
+    );
   }
 
   #onPlanned(outcome: Outcome<Plan>, context: Context): void {
     const { warn } = this.#dependencies;
-    const isLate = this.#evacuation === null;
+    const isAbandoned = this.#evacuation === null;
     this.#evacuation = outcome.ok ? outcome.value : null;
-    if (isLate) return this.#endEvacuation(context);
+    if (isAbandoned) return this.#endEvacuation(context);
     if (outcome.ok) return;
     context.effect(() =>
       warn({}, `cannot evacuate, so the VMs shut down: ${outcome.error.message}`),
@@ -195,10 +210,10 @@ function vmsNotEvacuated({
   stays,
   moves: migrations,
 }: Plan): readonly (readonly [vm: string, why: string])[] {
-  const unmoved = migrations.filter(({ state }) => state !== 'moved');
+  const unmigrated = migrations.filter(({ state }) => state !== 'moved');
   return [
     ...stays.map(({ vm, refusals }) => [vm, refusals[0]?.reason ?? 'no host answers'] as const),
-    ...unmoved.map(({ vm, problem }) => [vm, problem?.message ?? 'it took too long'] as const),
+    ...unmigrated.map(({ vm, problem }) => [vm, problem?.message ?? 'it took too long'] as const),
   ];
 }
 

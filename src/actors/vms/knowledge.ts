@@ -12,13 +12,13 @@ import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { toDwcpError } from '../../util/promised.ts';
 import type { Shelf, ShelfDependencies } from '../consensus/shelf.ts';
-import { definedDisks } from '../definitions/defined-disks.ts';
+import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
 import { type Definition, factsOf } from '../definitions/definition.ts';
 import type { EndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import type { Adoption } from './adoption.ts';
-import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
+import { type DiskFacts, hostWithCurrentDisks, resolveBootSpec } from './boot-spec.ts';
 
 export interface KnowledgeDependencies extends Pick<ShelfDependencies, 'self' | 'applied'> {
   readonly ownership: Ownership;
@@ -26,7 +26,7 @@ export interface KnowledgeDependencies extends Pick<ShelfDependencies, 'self' | 
   readonly adoption: Adoption;
   readonly ports: VmPorts;
   readonly volumes?: HostVolumes | undefined;
-  readonly ends: EndReports | null;
+  readonly endReports: EndReports | null;
 }
 
 export function diskFacts({ self, applied, ports, volumes }: KnowledgeDependencies): DiskFacts {
@@ -45,13 +45,13 @@ export function hostKnowledge(
 ): HostKnowledge {
   const { self, applied, ownership, view } = dependencies;
   const isDead = (host: string): boolean =>
-    host !== self && view.unhealthy.get(host) === 'dead' && !view.links.has(host);
-  const read = <T>(vm: string, from: (definition: Definition) => T): Outcome<T> => {
+    host !== self && view.unhealthyHosts.get(host) === 'dead' && !view.links.has(host);
+  const fromDefinition = <T>(vm: string, derive: (definition: Definition) => T): Outcome<T> => {
     const definition = definitions.get(vm);
     if (definition === null) return failed(undefinedVmError(vm));
     // A definition comes from another host, so an invalid one must not crash this actor.
     try {
-      return succeeded(from(definition));
+      return succeeded(derive(definition));
     } catch (error) {
       return failed(toDwcpError(error));
     }
@@ -64,36 +64,37 @@ export function hostKnowledge(
     // The log may be wrong about what a host that missed a recovery owns, so nothing fails over.
     deadHosts: () => {
       const absent = absentHosts(applied.machine);
-      const dead = [...view.unhealthy.keys()].filter(
+      const deadHosts = [...view.unhealthyHosts.keys()].filter(
         (host) => isDead(host) && !absent.includes(host),
       );
       // A host that could not connect to this one may be healthy.
-      return view.credentialsExpireWithin(0) ? [] : dead;
+      return view.credentialsExpireWithin(0) ? [] : deadHosts;
     },
     isLinked: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),
-    isShuttingDown: () => view.shutdown !== null,
-    recordOf: (host) => view.recordOf(host),
+    isShuttingDown: () => view.shutdownStage !== null,
+    recordOf: (host) => view.hostRecordOf(host),
     hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
     canFailOver: (vm) => view.canFailOver(vm),
     bootId: dependencies.ports.bootId ?? null,
-    pendingEnds: () => dependencies.ends?.pending ?? new Map(),
-    isOpening: (vm) => dependencies.adoption.opening.has(vm),
+    unloggedRunEnds: () => dependencies.endReports?.pending ?? new Map(),
+    isStartingOrAdopting: (vm) => dependencies.adoption.opening.has(vm),
     needsPreparation: () => view.preparations.isNeeded(),
     isMigrating: (vm) => dependencies.adoption.isMigrating(vm),
-    hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
+    hasProcess: (vm) => view.guests.has(vm) || view.unresponsivePidByVm.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
     specOf: (vm) => definitions.get(vm)?.spec ?? null,
-    disksOf: definedDisks,
+    disksOf: writtenDisksOfSpec,
     needsOf: (vm) =>
-      read(vm, (definition) => ({
+      fromDefinition(vm, (definition) => ({
         facts: factsOf(vm, definition.spec),
-        diskHost: diskHost(vm, definition, diskFacts(dependencies)),
+        diskHost: hostWithCurrentDisks(vm, definition, diskFacts(dependencies)),
         ...(definition.spec.kind === 'libvirt' && {
           home: homeOf(definition.spec, ownership.history(vm)),
         }),
       })),
-    bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(dependencies))),
+    bootSpec: (vm, host) =>
+      fromDefinition(vm, (each) => resolveBootSpec(vm, each, host, diskFacts(dependencies))),
     bootVersion: (vm) =>
       `${definitions.document(vm)?.revision} ${ownership.history(vm)?.revision ?? 0}`,
   };

@@ -4,10 +4,10 @@ import type { DefinedDomain, DomainSummary } from '../../ports/domains.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { DefinedVm } from '../../ports/vms.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
-import { inSlices, mapEach, type Work } from '../../util/slices.ts';
+import { type InterruptibleWork, inSlices, mapEach } from '../../util/slices.ts';
 import { runPlainSteps } from '../../util/steps.ts';
 import type { Shelf } from '../consensus/shelf.ts';
-import { definedDisks } from '../definitions/defined-disks.ts';
+import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
 import { type Definition, factsOf } from '../definitions/definition.ts';
 import type { HostDomains } from './domains/domains.ts';
 
@@ -53,13 +53,13 @@ export class VmListings {
       if (!caughtUp.ok) return done(caughtUp);
       const parsing = mapEach(this.#dependencies.ownership.list(), ({ vm }) => {
         const definition = this.#definitions.get(vm);
-        return definition && definedDisks(definition.spec);
+        return definition && writtenDisksOfSpec(definition.spec);
       });
       this.#run(parsing, (parsed) => done(parsed.ok ? succeeded(undefined) : parsed));
     });
   }
 
-  *#vms(): Work<readonly DefinedVm[]> {
+  *#vms(): InterruptibleWork<readonly DefinedVm[]> {
     yield* this.#definitions.parseAll();
     const listed = yield* mapEach(this.#definitions.all(), ([vm, definition]) => {
       const { spec, autostart, unconfirmed } = definition;
@@ -75,7 +75,7 @@ export class VmListings {
     return listed.filter((each) => each !== null);
   }
 
-  #run<T>(work: Work<T>, done: Completion<T>): void {
+  #run<T>(work: InterruptibleWork<T>, done: Completion<T>): void {
     runPlainSteps(inSlices(this.#dependencies.clock, work), done);
   }
 }

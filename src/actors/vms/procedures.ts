@@ -13,19 +13,19 @@ import type { ActorContext, SpawnOptions } from '../host/system.ts';
 export type PortAction = Exclude<VmAction, { readonly type: 'watchLog' }>;
 
 export interface ProcedureDependencies {
-  /** `atEnd` takes what has to be called once the procedure has ended. */
+  /** `registerCleanUp` takes what has to be called once the procedure has ended. */
   readonly perform: (
     vm: string,
     action: PortAction,
     done: Completion<VmInput>,
-    atEnd: (cleanUp: () => void) => void,
+    registerCleanUp: (cleanUp: () => void) => void,
   ) => void;
   readonly onLogChange: (listener: (vm: string) => void) => void;
   readonly audit: (vm: string, message: string) => void;
 }
 
 /** A running VM operation: its state machine, and the callback that gets its result. */
-interface Run {
+interface RunningProcedure {
   readonly core: VmCore<unknown>;
   readonly done: Completion<never>;
 }
@@ -34,21 +34,21 @@ export type ProceduresMessage =
   /**
    * Starts a VM operation. If the actor refuses this message, the sender must call `done` itself.
    */
-  | ({ readonly type: 'run' } & Run)
+  | ({ readonly type: 'run' } & RunningProcedure)
   | { readonly type: 'input'; readonly id: number; readonly input: VmInput }
   | { readonly type: 'logChanged'; readonly vm: string };
 
 type Context = ActorContext<ProceduresMessage>;
 
-const RUNNING_MAX = 4_096;
+const RUNNING_PROCEDURES_MAX = 4_096;
 
 export function procedureActor(
   dependencies: ProcedureDependencies,
-): SpawnOptions<Procedures, ProceduresMessage> {
+): SpawnOptions<ProcedureActor, ProceduresMessage> {
   return {
     name: 'vm-procedures',
-    mailboxLimit: RUNNING_MAX,
-    initialState: (context) => new Procedures(dependencies, context),
+    mailboxLimit: RUNNING_PROCEDURES_MAX,
+    initialState: (context) => new ProcedureActor(dependencies, context),
     behavior: (procedures, message, context) => {
       procedures.receive(message, context);
       return procedures;
@@ -56,54 +56,56 @@ export function procedureActor(
   };
 }
 
-class Procedures {
+class ProcedureActor {
   readonly #dependencies: ProcedureDependencies;
-  readonly #running = new Map<number, Run>();
+  readonly #runningById = new Map<number, RunningProcedure>();
   /** The operations that wait for a change in the replicated log: the VM's name by operation id. */
-  readonly #watching = new Map<number, string>();
+  readonly #logWatchersById = new Map<number, string>();
   readonly #cleanUps = new Map<number, () => void>();
-  #lastId = 0;
+  #lastProcedureId = 0;
 
   constructor(dependencies: ProcedureDependencies, context: Context) {
     this.#dependencies = dependencies;
     // If our mailbox is full, a notification of a log change is lost. The waiting operation then
     // notices the change when its timeout fires.
-    const changed = context.listener<string>((vm) => ({ type: 'logChanged', vm }));
+    const notifyLogChanged = context.listener<string>((vm) => ({ type: 'logChanged', vm }));
     dependencies.onLogChange((vm) => {
-      if (this.#watching.size > 0) changed(vm);
+      if (this.#logWatchersById.size > 0) notifyLogChanged(vm);
     });
   }
 
   receive(message: ProceduresMessage, context: Context): void {
     switch (message.type) {
       case 'run':
-        if (this.#running.size >= RUNNING_MAX) {
+        if (this.#runningById.size >= RUNNING_PROCEDURES_MAX) {
           return context.effect(() => message.done(failed(tooManyCallsError())));
         }
-        this.#lastId += 1;
-        this.#running.set(this.#lastId, message);
-        return this.#step(this.#lastId, { type: 'begin' }, context);
+        this.#lastProcedureId += 1;
+        this.#runningById.set(this.#lastProcedureId, message);
+        return this.#step(this.#lastProcedureId, { type: 'begin' }, context);
       case 'input':
         return this.#step(message.id, message.input, context);
       case 'logChanged':
-        for (const [id, vm] of [...this.#watching]) {
+        for (const [id, vm] of [...this.#logWatchersById]) {
           if (vm === message.vm) this.#step(id, { type: 'logChanged' }, context);
         }
     }
   }
 
   #step(id: number, input: VmInput, context: Context): void {
-    const run = this.#running.get(id);
+    const run = this.#runningById.get(id);
     assert(run !== undefined, 'only a running procedure gets input');
     const { vm } = run.core;
     // A core throws for a definition that it cannot read. That must not end the other VMs' work.
-    const stepped = attempt(() => run.core.step(input));
-    const effects = stepped.ok ? stepped.value : [{ type: 'finish', outcome: stepped } as const];
+    const stepOutcome = attempt(() => run.core.step(input));
+    const effects = stepOutcome.ok
+      ? stepOutcome.value
+      : [{ type: 'finish', outcome: stepOutcome } as const];
     for (const effect of effects) {
       switch (effect.type) {
         case 'finish':
-          this.#running.delete(id);
-          if (this.#watching.delete(id)) context.cancelTimer(String(id));
+          this.#runningById.delete(id);
+          if (this.#logWatchersById.delete(id)) context.cancelTimer(String(id));
           context.effect(() => {
             this.#cleanUps.get(id)?.();
             this.#cleanUps.delete(id);
@@ -115,7 +117,7 @@ class Procedures {
           break;
         case 'watchLog': {
           const timeoutMessage = { type: 'input', id, input: { type: 'timeout' } } as const;
-          this.#watching.set(id, vm);
+          this.#logWatchersById.set(id, vm);
           context.setTimer(String(id), context.nowUs() + effect.timeoutMs * 1000, timeoutMessage);
           break;
         }
@@ -130,9 +132,12 @@ class Procedures {
       const input: VmInput = outcome.ok ? outcome.value : { type: 'failed', error: outcome.error };
       return { type: 'input', id, input };
     });
-    const atEnd = (cleanUp: () => void): void => void this.#cleanUps.set(id, cleanUp);
+    const registerCleanUp = (cleanUp: () => void): void => void this.#cleanUps.set(id, cleanUp);
     context.effect(() =>
-      callCatching((answer) => this.#dependencies.perform(vm, action, answer, atEnd), done),
+      callCatching(
+        (answer) => this.#dependencies.perform(vm, action, answer, registerCleanUp),
+        done,
+      ),
     );
   }
 }

@@ -4,11 +4,11 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
-import { domainFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
+import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
 import { memoryGuest } from '../../hypervisors/memory-guest.ts';
 import { requireMounts } from '../../hypervisors/mounts.ts';
 import { watchProgress } from '../../hypervisors/process-progress.ts';
-import { readTemplates, refuseOtherTemplates } from '../../hypervisors/qemu/disks/templates.ts';
+import { readTemplates, refuseChangedTemplates } from '../../hypervisors/qemu/disks/templates.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu-guest.ts';
 import { UsedMounts } from '../../hypervisors/used-mounts.ts';
@@ -22,42 +22,45 @@ import { kernelBootId } from '../../system/boot-id.ts';
 import { monitorDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
 import { assert } from '../../util/assert.ts';
 import { outcomeOf } from '../../util/errors.ts';
-import { complete, toDwcpError } from '../../util/promised.ts';
+import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 
 export function realVmPorts(options: StartNodeOptions): VmPorts {
   const { dataDir, qemu, directUnderKvm, fencing, network = {} } = options;
-  const handle = (vm: string, spec: VmSpec): GuestHandle =>
-    guestOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
-  const devices = new Map(Object.entries(fencing?.hosts ?? {}));
+  const handleFor = (vm: string, spec: VmSpec): GuestHandle =>
+    guestHandleOf(vm, spec, qemu ?? DEFAULT_QEMU, network);
+  const fenceDevices = new Map(Object.entries(fencing?.hosts ?? {}));
   ImageRecords.buildIndex(dataDir);
   return {
     bootId: kernelBootId() || 'unknown',
     volumes: {
       ...realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
-      domainFiles: () => domainFiles(options.libvirt?.socket),
+      domainFiles: () => listDomainDiskFiles(options.libvirt?.socket),
     },
     check: (vm, spec) => {
-      const checked = outcomeOf(() => handle(vm, spec).check?.());
+      const checked = outcomeOf(() => handleFor(vm, spec).check?.());
       return checked.ok ? null : checked.error;
     },
     checkMounts: (vm, spec, templates, done) =>
-      complete(() => requireMounts(vm, [spec, templates], new UsedMounts(dataDir)), done),
+      completeFromPromise(
+        () => requireMounts(vm, [spec, templates], new UsedMounts(dataDir)),
+        done,
+      ),
     findNewerOverlay: (disk, declared, done) =>
-      complete(() => findNewerOverlay(disk, declared), done),
-    admit: (vm, spec, templates, done) =>
-      complete(async () => {
+      completeFromPromise(() => findNewerOverlay(disk, declared), done),
+    checkHostNeeds: (vm, spec, templates, done) =>
+      completeFromPromise(async () => {
         if (spec.kind !== 'qemu') return;
         await checkBoot({ dataDir, qemu: qemu ?? DEFAULT_QEMU, network }, vm, spec.args);
-        await refuseOtherTemplates(vm, spec.args, templates);
+        await refuseChangedTemplates(vm, spec.args, templates);
       }, done),
     open: (vm, spec, done, templates = [], onProgress) =>
-      complete(async () => {
-        if (spec.kind === 'qemu') await refuseOtherTemplates(vm, spec.args, templates);
-        return handle(vm, spec).open({ dataDir, qemu, directUnderKvm, onProgress });
+      completeFromPromise(async () => {
+        if (spec.kind === 'qemu') await refuseChangedTemplates(vm, spec.args, templates);
+        return handleFor(vm, spec).open({ dataDir, qemu, directUnderKvm, onProgress });
       }, done),
     watchExit: (pid, onProgress) => watchProgress({ pid: () => pid, onProgress }),
-    readTemplates: (spec, done) =>
-      complete(
+    fingerprintBackingFiles: (spec, done) =>
+      completeFromPromise(
         async () => (spec.kind === 'qemu' ? readTemplates(spec.args, spec.sharedDisks) : []),
         done,
       ),
@@ -69,13 +72,13 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
       }
     },
     fence: (host, done) => {
-      const device = devices.get(host);
+      const device = fenceDevices.get(host);
       return device
         ? powerOff(device, done)
         : runFencingCommand(fencing?.command ?? [], host, done);
     },
     monitorFence: (host, done) => {
-      const device = devices.get(host);
+      const device = fenceDevices.get(host);
       assert(device !== undefined, 'only a fence agent is tested');
       return monitorDevice(device, done);
     },
@@ -86,7 +89,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
  * Creates the handle that starts a defined VM. Its QEMU is sandboxed, because the definition and
  * its QEMU arguments may come from another host.
  */
-function guestOf(
+function guestHandleOf(
   vm: string,
   spec: VmSpec,
   qemu: QemuBinary,

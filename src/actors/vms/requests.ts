@@ -6,7 +6,7 @@ import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { amount, name, validate, vmName } from '../schemas.ts';
 
-const disk = z.object({
+const diskSchema = z.object({
   location: name,
   servers: z.array(name).max(64),
   isShared: z.boolean(),
@@ -32,7 +32,7 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
     type: z.literal('findWriters'),
     vm: vmName,
     starter: name,
-    disks: z.array(disk).max(1024),
+    disks: z.array(diskSchema).max(1024),
   }),
   z.object({ type: z.literal('alreadyOff'), vm: vmName, epoch: amount.optional() }),
   z.object({
@@ -43,20 +43,20 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
   z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean(), epoch: amount.optional() }),
 ]);
 
-export function readRequest(input: unknown): Outcome<VmRequest> {
+export function parseVmRequest(input: unknown): Outcome<VmRequest> {
   return outcomeOf(() =>
     validate(requestSchema, input, 'a request about a VM', 'Update all agents.'),
   );
 }
 
 /** Whether the answer waits for a process to start or to exit. */
-export function mayBeSlow(request: object): request is VmRequest {
+export function isSlowRequest(request: object): request is VmRequest {
   return ['start', 'restart', 'inherit', 'stop'].includes(Object(request).type);
 }
 
 const proofSchema = z.object({ owner: name, epoch: amount.int(), bootCount: amount.optional() });
 
-export function readProof(answer: unknown): Outcome<FenceProof> {
+export function parseFenceProof(answer: unknown): Outcome<FenceProof> {
   return outcomeOf(() => {
     const proof = validate(proofSchema, answer, 'a proof of fencing', 'Update all agents.');
     return { ...proof, bootCount: proof.bootCount };

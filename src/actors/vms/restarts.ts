@@ -1,27 +1,27 @@
 /** The actor that brings this host's reports of ended VMs into the log, and runs `RestartLoop`. */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { RunEnd } from '../../ports/ownership/wanted.ts';
-import { isCurrent } from '../../protocols/ownership/wanted.ts';
+import { isRunEndCurrent } from '../../protocols/ownership/wanted.ts';
 import type { HostKnowledge, VmCore } from '../../protocols/vms/procedure.ts';
 import {
   type AttemptResult,
-  CRASHES_MAX,
+  CRASHES_PER_WINDOW_MAX,
   type LoopEffect,
   RestartLoop,
   type SlowStart,
 } from '../../protocols/vms/restart/loop.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
-import { nextBeatUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/beat.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { EndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
 import type { FencingDependencies } from './fencing.ts';
 
-export interface RestartDependencies extends Pick<FencingDependencies, 'warn' | 'showObstacle'> {
+export interface RestartDependencies extends Pick<FencingDependencies, 'warn' | 'publishObstacle'> {
   readonly knowledge: HostKnowledge;
-  readonly ends: EndReports;
+  readonly endReports: EndReports;
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly run: (core: VmCore<unknown>, done: Completion<unknown>) => void;
@@ -35,17 +35,17 @@ export type RestartMessage =
 
 type Context = ActorContext<RestartMessage>;
 
-const POLL_EVERY_US = 1_000_000;
-const REPORTS_AT_ONCE = 32;
+const POLL_INTERVAL_US = 1_000_000;
+const CONCURRENT_REPORTS_MAX = 32;
 
 export function restartActor(
   dependencies: RestartDependencies,
-): SpawnOptions<Restarts, RestartMessage> {
+): SpawnOptions<RestartActor, RestartMessage> {
   return {
     name: 'restarts',
     // One waiting poll serves for all, and a slow start is reported again.
     mailboxLimit: 1,
-    initialState: (context) => new Restarts(dependencies, context),
+    initialState: (context) => new RestartActor(dependencies, context),
     behavior: (actor, message, context) => {
       actor.receive(message, context);
       return actor;
@@ -53,64 +53,66 @@ export function restartActor(
   };
 }
 
-class Restarts {
+class RestartActor {
   readonly #dependencies: RestartDependencies;
-  readonly #loop: RestartLoop;
-  readonly #reporting = new Set<string>();
+  readonly #restartLoop: RestartLoop;
+  readonly #vmsBeingReported = new Set<string>();
 
   constructor(dependencies: RestartDependencies, context: Context) {
     this.#dependencies = dependencies;
-    this.#loop = new RestartLoop(dependencies.knowledge, context.nowUs());
-    dependencies.view.restartObstacles = this.#loop.obstacles;
-    dependencies.ends.onAdded = context.listener<string>(() => ({ type: 'poll' }));
-    pollLater(context);
+    this.#restartLoop = new RestartLoop(dependencies.knowledge, context.nowUs());
+    dependencies.view.restartObstacles = this.#restartLoop.obstacles;
+    dependencies.endReports.onAdded = context.listener<string>(() => ({ type: 'poll' }));
+    schedulePoll(context);
   }
 
   receive(message: RestartMessage, context: Context): void {
     if (message.type === 'reported') {
-      this.#reporting.delete(message.vm);
+      this.#vmsBeingReported.delete(message.vm);
       return message.isDone ? this.#reportAll(context) : undefined;
     }
     if (message.type === 'poll') {
-      pollLater(context);
+      schedulePoll(context);
       // The node's own poll rests while this host has no VM.
       this.#dependencies.view.showLeader(this.#dependencies.ownership.group());
       // While the log is being replayed, definitions and stops may still be missing.
       if (this.#dependencies.ownership.hasCaughtUp?.() === false) return;
       this.#reportAll(context);
     }
-    for (const effect of this.#loop.step({ ...message, nowUs: context.nowUs() }))
+    for (const effect of this.#restartLoop.step({ ...message, nowUs: context.nowUs() }))
       this.#perform(effect, context);
   }
 
   #reportAll(context: Context): void {
-    for (const [vm, end] of this.#dependencies.ends.pending) {
-      if (this.#reporting.size < REPORTS_AT_ONCE && !this.#reporting.has(vm))
+    for (const [vm, end] of this.#dependencies.endReports.pending) {
+      if (this.#vmsBeingReported.size < CONCURRENT_REPORTS_MAX && !this.#vmsBeingReported.has(vm))
         this.#report(vm, end, context);
     }
   }
 
   #report(vm: string, end: RunEnd, context: Context): void {
-    const { knowledge, ends, ownership } = this.#dependencies;
+    const { knowledge, endReports, ownership } = this.#dependencies;
     const log = knowledge.log();
-    const isRelevant = knowledge.isDefined(vm) && isCurrent(end, log.histories.get(vm));
+    const isRelevant = knowledge.isDefined(vm) && isRunEndCurrent(end, log.histories.get(vm));
     // An autostart that is switched on later must not act on a boot that is long past.
     const ending =
       end.ending === 'shutDown' && !knowledge.hasAutostart(vm) ? 'stopped' : end.ending;
     // Before data format 4 the report stays here, and a VM without one stays off.
-    const isOver = ending === 'stopped' && log.get(vm) === null;
-    if (isRelevant && !log.upgrade.isLatest && !isOver) return;
-    this.#reporting.add(vm);
+    const isStoppedAndUnowned = ending === 'stopped' && log.get(vm) === null;
+    if (isRelevant && !log.upgrade.isLatest && !isStoppedAndUnowned) return;
+    this.#vmsBeingReported.add(vm);
     const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
     if (!isRelevant || !log.upgrade.isLatest)
-      return context.effect(() => ends.remove(vm, end, done));
-    const answered: Completion<unknown> = (answer) =>
-      answer.ok ? ends.remove(vm, end, done) : done(answer);
-    context.effect(() => ownership.propose({ type: 'ended', vm, ...end, ending }, null, answered));
+      return context.effect(() => endReports.remove(vm, end, done));
+    const onProposed: Completion<unknown> = (answer) =>
+      answer.ok ? endReports.remove(vm, end, done) : done(answer);
+    context.effect(() =>
+      ownership.propose({ type: 'ended', vm, ...end, ending }, null, onProposed),
+    );
   }
 
   #perform(effect: LoopEffect, context: Context): void {
-    const { knowledge, ends, warn, showObstacle } = this.#dependencies;
+    const { knowledge, endReports, warn, publishObstacle } = this.#dependencies;
     const { vm } = effect;
     switch (effect.type) {
       case 'restartHere':
@@ -121,14 +123,17 @@ class Restarts {
       }
       case 'giveUp':
         return context.effect(() => {
-          ends.add(vm, effect.epoch, 'crashLoop');
-          warn({ vm }, `it has crashed ${CRASHES_MAX} times in a row, and is not restarted again`);
+          endReports.add(vm, effect.epoch, 'crashLoop');
+          warn(
+            { vm },
+            `it has crashed ${CRASHES_PER_WINDOW_MAX} times in a row, and is not restarted again`,
+          );
         });
       case 'waits':
         return context.effect(() => {
           const { message, hint } = effect.error;
           warn({ vm, hint }, `its restart failed and will be retried: ${message}`);
-          showObstacle(vm, message);
+          publishObstacle(vm, message);
         });
     }
   }
@@ -141,6 +146,6 @@ class Restarts {
   }
 }
 
-function pollLater(context: Context): void {
-  context.setTimer('poll', nextBeatUs(context.nowUs(), POLL_EVERY_US), { type: 'poll' });
+function schedulePoll(context: Context): void {
+  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
 }

@@ -2,7 +2,7 @@
 
 import type { SlowProcess } from '../../ports/vmm/progress.ts';
 import type { StoredSpec, VmPorts } from '../../ports/vms.ts';
-import { IS_STARTING, stillStartingError } from '../../protocols/vms/errors.ts';
+import { stillStartingError, VM_STARTING_REASON } from '../../protocols/vms/errors.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import { factsOf } from '../definitions/definition.ts';
@@ -19,11 +19,11 @@ export type OnSlowStart = (process?: SlowProcess) => void;
 
 export class SlowProcesses {
   readonly #dependencies: SlowProcessDependencies;
-  readonly #report: (vm: string) => void;
+  readonly #reportProgress: (vm: string) => void;
 
-  constructor(dependencies: SlowProcessDependencies, report: (vm: string) => void) {
+  constructor(dependencies: SlowProcessDependencies, reportProgress: (vm: string) => void) {
     this.#dependencies = dependencies;
-    this.#report = report;
+    this.#reportProgress = reportProgress;
   }
 
   /**
@@ -36,20 +36,21 @@ export class SlowProcesses {
     start: (onProgress: OnSlowStart, done: Completion<unknown>) => void,
     done: Completion<unknown>,
   ): void {
-    const { starting, preparations } = this.#dependencies.view;
-    let isListed = false;
-    const list = (pid: number | null): void => {
-      isListed = true;
+    const { slowStartingVms, preparations } = this.#dependencies.view;
+    let isMarkedStarting = false;
+    const markStarting = (pid: number | null): void => {
+      isMarkedStarting = true;
       const facts = attempt(() => factsOf(vm, spec));
-      if (facts.ok) starting.set(vm, { pid, facts: { ...facts.value, held: IS_STARTING } });
+      if (facts.ok)
+        slowStartingVms.set(vm, { pid, facts: { ...facts.value, held: VM_STARTING_REASON } });
     };
-    const onProgress: OnSlowStart = (slow) => {
-      list(slow?.pid ?? null);
-      this.#report(vm);
+    const onProgress: OnSlowStart = (slowProcess) => {
+      markStarting(slowProcess?.pid ?? null);
+      this.#reportProgress(vm);
     };
-    if (preparations.isNeeded() && !starting.has(vm)) list(null);
+    if (preparations.isNeeded() && !slowStartingVms.has(vm)) markStarting(null);
     start(onProgress, (outcome) => {
-      if (isListed) starting.delete(vm);
+      if (isMarkedStarting) slowStartingVms.delete(vm);
       done(outcome);
     });
   }
@@ -62,12 +63,13 @@ export class SlowProcesses {
   ): void {
     const { self, view, ports } = this.#dependencies;
     const pid = view.guests.get(vm)?.pid;
-    const starting = view.starting.get(vm);
+    const starting = view.slowStartingVms.get(vm);
     if (pid === undefined && starting)
       return done(failed(stillStartingError(vm, self, starting.pid)));
-    const endWatch = isKill && pid ? ports.watchExit?.(pid, () => this.#report(vm)) : undefined;
+    const stopWatchingExit =
+      isKill && pid ? ports.watchExit?.(pid, () => this.#reportProgress(vm)) : undefined;
     stop((outcome) => {
-      endWatch?.();
+      stopWatchingExit?.();
       done(outcome);
     });
   }

@@ -20,7 +20,7 @@ interface HostDependencies
 export function spawnFencing(
   host: ActorHost,
   { fencing = {}, ports, placement, view, warn }: HostDependencies,
-  vms: Pick<FencingDependencies, 'knowledge' | 'failOver' | 'pokeLog' | 'showObstacle'>,
+  vms: Pick<FencingDependencies, 'knowledge' | 'failOver' | 'catchUpLog' | 'publishObstacle'>,
 ): ActorRef<FencingMessage> {
   const { knowledge } = vms;
   const definedEntries = Object.entries(fencing).filter(([, value]) => value !== undefined);

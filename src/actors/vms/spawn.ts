@@ -9,10 +9,10 @@ import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
-import { NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
+import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
-import { refusalToOpen } from '../../protocols/vms/boot.ts';
-import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
+import { refusalToStartProcess } from '../../protocols/vms/boot.ts';
+import { CheckDiskWriters, diskConflictRefusal } from '../../protocols/vms/disk-writers.ts';
 import { APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
@@ -24,20 +24,20 @@ import type {
   VmInput,
   VmRequest,
 } from '../../protocols/vms/procedure.ts';
-import { procedureFor, refusalOfPeer } from '../../protocols/vms/serve.ts';
+import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runPlainSteps, type Steps } from '../../util/steps.ts';
 import { type CallsMessage, callActor, noAnswerError, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
-import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
+import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
 import { askAll } from './ask-all.ts';
-import { definitionOf, maybeCoveredImages, unloggedSnapshot } from './boot-spec.ts';
+import { definitionOf, maybeSnapshottedImages, unloggedSnapshotError } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
-import { domainWatch } from './domains/watch.ts';
+import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies, FencingMessage } from './fencing.ts';
 import { type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
 import { diskFacts, hostKnowledge, type KnowledgeDependencies } from './knowledge.ts';
@@ -48,7 +48,7 @@ import {
   type ProceduresMessage,
   procedureActor,
 } from './procedures.ts';
-import { mayBeSlow, readProof, readRequest } from './requests.ts';
+import { isSlowRequest, parseFenceProof, parseVmRequest } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcesses } from './slow-processes.ts';
 import { spawnFencing } from './spawn-fencing.ts';
@@ -63,8 +63,8 @@ export interface VmsDependencies
   readonly clock: Clock;
 }
 
-const PREFIX = 'vms';
-const DONE: VmInput = { type: 'done' };
+const ROUTE_PREFIX = 'vms';
+const DONE_INPUT: VmInput = { type: 'done' };
 
 export class SpawnedVms {
   readonly knowledge: HostKnowledge;
@@ -77,27 +77,27 @@ export class SpawnedVms {
   readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #procedures: ActorRef<ProceduresMessage>;
-  readonly #calls: ActorRef<CallsMessage>;
+  readonly #peerCalls: ActorRef<CallsMessage>;
   readonly #fencing: ActorRef<FencingMessage>;
   readonly #restarts: ActorRef<RestartMessage> | null;
-  readonly #slow: SlowProcesses;
+  readonly #slowProcesses: SlowProcesses;
 
   constructor(host: ActorHost, dependencies: VmsDependencies) {
-    const { ownership, links, router, ports, ends, warn } = dependencies;
+    const { ownership, links, router, ports, endReports, warn } = dependencies;
     this.#dependencies = dependencies;
-    this.#definitions = new Shelf(dependencies, DEFINITIONS);
-    this.#slow = new SlowProcesses(dependencies, (vm) => {
-      this.#calls.tell({ type: 'progress', vm });
+    this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
+    this.#slowProcesses = new SlowProcesses(dependencies, (vm) => {
+      this.#peerCalls.tell({ type: 'progress', vm });
       this.#skipSlowVm(vm);
     });
     this.domains = new HostDomains({
       ...dependencies,
       definitions: this.#definitions,
-      refusalOfWriter: (vm, spec) => refusalOfLoggedWriter(vm, spec, this.knowledge),
+      refusalOfWriter: (vm, spec) => diskConflictRefusal(vm, spec, this.knowledge),
       releaseGuest: (guestName, done) =>
         tellOrFail(dependencies.node, { type: 'release', guestName, done }, done),
     });
-    this.knowledge = hostKnowledge(dependencies, this.#definitions, this.domains.known);
+    this.knowledge = hostKnowledge(dependencies, this.#definitions, this.domains.domainKnowledge);
     this.listings = new VmListings(dependencies, this.#definitions, this.domains);
     this.#procedures = host.spawn(
       procedureActor({
@@ -106,32 +106,45 @@ export class SpawnedVms {
         audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
       }),
     );
-    this.#calls = host.spawn(
+    this.#peerCalls = host.spawn(
       callActor({
-        send: (peer, body) => links.send(peer, { from: PREFIX, to: PREFIX, body }),
+        send: (peer, body) => links.send(peer, { from: ROUTE_PREFIX, to: ROUTE_PREFIX, body }),
         serve: (request, done) => this.#servePeer(request, done),
       }),
     );
-    router.register(PREFIX, this.#calls, 'lose');
+    router.register(ROUTE_PREFIX, this.#peerCalls, 'lose');
     const { knowledge, domains } = this;
     const showObstacle = this.#showObstacle.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
       knowledge,
       failOver: (vm, done) => this.run(new Failover(vm, knowledge), done),
-      pokeLog: () => this.#definitions.catchUp(() => {}),
-      showObstacle,
+      catchUpLog: () => this.#definitions.catchUp(() => {}),
+      publishObstacle: showObstacle,
     });
     const settings = {
       vms: dependencies.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
       timeoutMs: dependencies.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
     };
     const unseenDomains = (): readonly string[] => domains.runningHere(dependencies.view.guests);
-    this.shutdown = host.spawn(shutdownActor({ ...dependencies, settings, unseenDomains }));
+    this.shutdown = host.spawn(
+      shutdownActor({ ...dependencies, settings, unlistedDomains: unseenDomains }),
+    );
     const run = this.run.bind(this);
     this.#restarts =
-      ends && host.spawn(restartActor({ ...dependencies, knowledge, ends, run, showObstacle }));
+      endReports &&
+      host.spawn(
+        restartActor({
+          ...dependencies,
+          knowledge,
+          endReports,
+          run,
+          publishObstacle: showObstacle,
+        }),
+      );
     if (ports.domains === undefined) return;
-    host.spawn(domainWatch({ libvirt: ports.domains, ownership, knowledge, domains, run, warn }));
+    host.spawn(
+      domainWatchActor({ libvirt: ports.domains, ownership, knowledge, domains, run, warn }),
+    );
   }
 
   run<T>(core: VmCore<T>, done: Completion<T>): void {
@@ -160,22 +173,25 @@ export class SpawnedVms {
   #servePeer(payload: unknown, done: Completion<unknown>): void {
     const { admin } = Object(payload) as { readonly admin?: unknown };
     if (admin !== undefined) return this.serveAdmin(admin, done);
-    const request = readRequest(payload);
+    const request = parseVmRequest(payload);
     if (!request.ok) return done(request);
-    const refusal = refusalOfPeer(request.value, this.knowledge);
+    const refusal = untrustedPeerRefusal(request.value, this.knowledge);
     if (refusal !== null) return done(failed(refusal));
     this.run(procedureFor(request.value, this.knowledge), done);
   }
 
   #perform(...[vm, action, answer, atEnd]: Parameters<ProcedureDependencies['perform']>): void {
-    const { node, adoption, ownership, placement, ends, view } = this.#dependencies;
-    const done = mapToInput(answer, () => DONE);
+    const { node, adoption, ownership, placement, endReports, view } = this.#dependencies;
+    const done = mapToInput(answer, () => DONE_INPUT);
     switch (action.type) {
       case 'catchUp':
         return this.listings.catchUp(done);
       case 'survey': {
-        const surveyed = mapToInput<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
-        return tellOrFail(placement.actor, { type: 'survey', done: surveyed }, answer);
+        const onSurveyed = mapToInput<Cluster>(answer, (cluster) => ({
+          type: 'surveyed',
+          cluster,
+        }));
+        return tellOrFail(placement.actor, { type: 'survey', done: onSurveyed }, answer);
       }
       case 'ask':
         return this.#sendRequest(action.host, action.request, done);
@@ -188,7 +204,9 @@ export class SpawnedVms {
           else done(put);
         });
       case 'noteStop':
-        return ends ? ends.add(vm, action.epoch, 'stopped', done) : answer(succeeded(DONE));
+        return endReports
+          ? endReports.add(vm, action.epoch, 'stopped', done)
+          : answer(succeeded(DONE_INPUT));
       case 'propose':
         return ownership.propose(action.command, action.timeoutMs, (outcome) => {
           done(
@@ -198,11 +216,11 @@ export class SpawnedVms {
           );
         });
       case 'fenceOwner': {
-        const asker = mapToInput<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
+        const onProof = mapToInput<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
         if (action.by === undefined)
-          return tellOrFail(this.#fencing, { type: 'prove', vm, asker }, answer);
+          return tellOrFail(this.#fencing, { type: 'prove', vm, asker: onProof }, answer);
         return this.#sendRequest(action.by, { type: 'fence', vm }, (proof) =>
-          asker(proof.ok ? readProof(proof.value) : proof),
+          onProof(proof.ok ? parseFenceProof(proof.value) : proof),
         );
       }
       case 'admit':
@@ -225,10 +243,10 @@ export class SpawnedVms {
       case 'prepare': {
         const prepare = (onWait: OnSlowStart, prepared: Completion<void>): void =>
           atEnd(view.preparations.prepare({ vm, from: null, onWait }, prepared));
-        return this.#slow.start(vm, action.spec, prepare, done);
+        return this.#slowProcesses.start(vm, action.spec, prepare, done);
       }
       case 'boot':
-        if (action.failoverEpoch) ends?.add(vm, action.failoverEpoch, 'fenced');
+        if (action.failoverEpoch) endReports?.add(vm, action.failoverEpoch, 'fenced');
         if (action.isChecked) return this.#boot(vm, action, done);
         return this.#ifDisksAreReady(vm, action.spec, done, () => this.#boot(vm, action, done));
       case 'expectDomain': {
@@ -244,7 +262,7 @@ export class SpawnedVms {
       case 'stopGuest': {
         const stop = (done: Completion<void>): void =>
           tellOrFail(node, { ...action, guestName: vm, done }, done);
-        return this.#slow.stop(vm, action.force, stop, done);
+        return this.#slowProcesses.stop(vm, action.force, stop, done);
       }
       default:
         return this.domains.perform(vm, action, answer);
@@ -252,7 +270,7 @@ export class SpawnedVms {
   }
 
   #admit(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {
-    const { admit } = this.#dependencies.ports;
+    const { checkHostNeeds } = this.#dependencies.ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
     if (spec.kind === 'libvirt')
       this.domains.admit(
@@ -260,9 +278,9 @@ export class SpawnedVms {
         spec,
         mapToInput(answer, (doubts) => admittedInput(doubts.length === 0)),
       );
-    else if (admit === undefined) answer(succeeded(admittedInput(true)));
+    else if (checkHostNeeds === undefined) answer(succeeded(admittedInput(true)));
     else
-      admit(
+      checkHostNeeds(
         vm,
         spec,
         templates,
@@ -289,7 +307,7 @@ export class SpawnedVms {
     const { ports, volumes } = this.#dependencies;
     const { checkMounts } = ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
-    yield* call<void>((done) => this.run(new CheckWriters(vm, spec, this.knowledge), done));
+    yield* call<void>((done) => this.run(new CheckDiskWriters(vm, spec, this.knowledge), done));
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
     if (volumes) yield* call<void>((done) => volumes.checkBoot(vm, spec, done));
     yield* this.#checkOverlays(vm, spec);
@@ -298,28 +316,31 @@ export class SpawnedVms {
   *#checkOverlays(vm: string, spec: StoredSpec): Steps<void> {
     const { findNewerOverlay } = this.#dependencies.ports;
     if (findNewerOverlay === undefined || spec.kind !== 'qemu') return;
-    const declared = [...spec.sharedDisks, ...spec.localDisks];
+    const declaredDisks = [...spec.sharedDisks, ...spec.localDisks];
     const definition = this.#definitions.get(vm);
-    for (const disk of maybeCoveredImages(
+    for (const disk of maybeSnapshottedImages(
       spec,
       definition,
       this.knowledge.log().histories.get(vm),
     )) {
-      const overlay = yield* call<string | null>((done) => findNewerOverlay(disk, declared, done));
-      if (overlay !== null) throw unloggedSnapshot(vm, disk, overlay);
+      const overlay = yield* call<string | null>((done) =>
+        findNewerOverlay(disk, declaredDisks, done),
+      );
+      if (overlay !== null) throw unloggedSnapshotError(vm, disk, overlay);
     }
   }
 
   #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {
     const { spec, autostart } = action;
-    const put = (templates: readonly Template[]): void => {
+    const put = (templates: readonly BackingFileFingerprint[]): void => {
       // Repeating a definition, as a script may, confirms nothing.
-      const doubt = this.#definitions.get(vm)?.unconfirmed;
-      const isSettled = doubt === 'recovered' && spec?.kind === 'qemu' && spec.disksAreCurrent;
+      const unconfirmedReason = this.#definitions.get(vm)?.unconfirmed;
+      const isNowConfirmed =
+        unconfirmedReason === 'recovered' && spec?.kind === 'qemu' && spec.disksAreCurrent;
       const optionalFields = {
         ...(templates.length > 0 && { templates }),
         ...(autostart && { autostart }),
-        ...(doubt && !isSettled && { unconfirmed: doubt }),
+        ...(unconfirmedReason && !isNowConfirmed && { unconfirmed: unconfirmedReason }),
       };
       const facts = diskFacts(this.#dependencies);
       const definition = outcomeOf(
@@ -328,9 +349,9 @@ export class SpawnedVms {
       if (definition.ok) this.#definitions.put(vm, definition.value, done);
       else done(definition);
     };
-    const { readTemplates } = this.#dependencies.ports;
-    if (spec === null || readTemplates === undefined) put([]);
-    else readTemplates(spec, (read) => (read.ok ? put(read.value) : done(read)));
+    const { fingerprintBackingFiles } = this.#dependencies.ports;
+    if (spec === null || fingerprintBackingFiles === undefined) put([]);
+    else fingerprintBackingFiles(spec, (read) => (read.ok ? put(read.value) : done(read)));
   }
 
   #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
@@ -342,9 +363,9 @@ export class SpawnedVms {
       const open = (opened: Completion<Guest>): void =>
         runPlainSteps(this.#open(vm, action, onProgress), opened);
       const isDomain = spec.kind === 'libvirt';
-      adoption.adopt({ name: vm, open, isDomain, onWait: onProgress }, adopted);
+      adoption.adopt({ name: vm, open, isDomain, onStillPreparing: onProgress }, adopted);
     };
-    this.#slow.start(vm, spec, adopt, done);
+    this.#slowProcesses.start(vm, spec, adopt, done);
   }
 
   *#open(vm: string, action: BootAction, onProgress: OnProgress): Steps<Guest> {
@@ -353,7 +374,7 @@ export class SpawnedVms {
     if (action.isChecked) yield* this.#checkOverlays(vm, spec);
     // The disks were checked before the embedder's preparation, which may have taken minutes.
     else if (this.knowledge.needsPreparation?.()) yield* this.#checkDisks(vm, spec);
-    const refusal = refusalToOpen(vm, action, this.knowledge);
+    const refusal = refusalToStartProcess(vm, action, this.knowledge);
     if (refusal !== null) throw refusal;
     return yield* call<Guest>((opened) => {
       if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened, onProgress);
@@ -387,8 +408,12 @@ export class SpawnedVms {
     const { view, random } = this.#dependencies;
     if (!view.links.has(peer)) return done(failed(noAnswerError(peer)));
     const id = randomHex(random, 8);
-    const onProgress = mayBeSlow(request) ? () => this.#skipSlowVm(request.vm) : undefined;
-    tellOrFail(this.#calls, { type: 'call', id, peer, request, timeoutMs, onProgress, done }, done);
+    const onProgress = isSlowRequest(request) ? () => this.#skipSlowVm(request.vm) : undefined;
+    tellOrFail(
+      this.#peerCalls,
+      { type: 'call', id, peer, request, timeoutMs, onProgress, done },
+      done,
+    );
   }
 }
 

@@ -6,7 +6,7 @@ import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import {
   compareVolumeIdentity,
-  differingSamples,
+  differingSampleIndexes,
   VERDICTS,
   type Verdict,
 } from '../../protocols/volumes/identity.ts';
@@ -17,7 +17,7 @@ export interface VolumeQuery extends NamedVolume {
   readonly digests?: readonly string[] | undefined;
 }
 
-interface Answer {
+interface VolumeAnswer {
   readonly verdict: Verdict;
   /** The positions of the digests that differ. */
   readonly differing: readonly number[];
@@ -25,33 +25,38 @@ interface Answer {
   readonly machine: string;
 }
 
-export type ComparedVolume = VolumeQuery & Answer;
+export type ComparedVolume = VolumeQuery & VolumeAnswer;
 
 const SAMPLES_MAX = 256;
-const digests = z.array(z.string().max(64)).max(SAMPLES_MAX).optional();
-const questionsSchema = z.array(namedVolumeSchema.and(z.object({ digests }))).max(VOLUMES_MAX);
-const answerSchema: z.ZodType<Answer> = z.object({
+const digestsSchema = z.array(z.string().max(64)).max(SAMPLES_MAX).optional();
+const queriesSchema = z
+  .array(namedVolumeSchema.and(z.object({ digests: digestsSchema })))
+  .max(VOLUMES_MAX);
+const answerSchema: z.ZodType<VolumeAnswer> = z.object({
   verdict: z.enum(VERDICTS),
   differing: z.array(z.number()).max(SAMPLES_MAX),
   machine: z.string(),
 });
 
-export function* answerPeer(host: VolumeHost, payload: unknown): Steps<readonly Answer[]> {
-  const { data: questions } = questionsSchema.safeParse(payload);
+export function* answerVolumeQueries(
+  host: VolumeHost,
+  payload: unknown,
+): Steps<readonly VolumeAnswer[]> {
+  const { data: questions } = queriesSchema.safeParse(payload);
   if (questions === undefined)
     throw protocolViolation('the source sent an invalid list of volumes');
-  const answers: Answer[] = [];
+  const answers: VolumeAnswer[] = [];
   for (const { file, identity, digests = [] } of questions) {
     const verdict = compareVolumeIdentity(identity, yield* findVolume(host, file));
-    const isSampled = verdict === 'unknown' && digests.length > 0;
-    const samples = isSampled ? yield* samplesOf(host, file, 'quick') : null;
-    const differing = samples === null ? [] : differingSamples(digests, samples);
+    const needsSamples = verdict === 'unknown' && digests.length > 0;
+    const samples = needsSamples ? yield* samplesOf(host, file, 'quick') : null;
+    const differing = samples === null ? [] : differingSampleIndexes(digests, samples);
     answers.push({ verdict, differing, machine: host.machine });
   }
   return answers;
 }
 
-export function readAnswers(
+export function parseVolumeAnswers(
   questions: readonly VolumeQuery[],
   payload: unknown,
 ): readonly ComparedVolume[] {

@@ -7,8 +7,8 @@
 import { z } from 'zod';
 import {
   findVolume,
-  identify,
-  isUnchanged,
+  identifyVolumes,
+  isVolumeUnchanged,
   samplesOf,
 } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
@@ -28,7 +28,7 @@ import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
 import {
   type BackingVolume,
-  backingToCheck,
+  backingVolumesToCheck,
   refusalOfVolume,
   type VolumeRecord,
   volumesToCheck,
@@ -37,84 +37,88 @@ import {
 import {
   compareVolumeIdentity,
   hasSameInode,
-  isIdentified,
-  needsRenewal,
+  hasStorageIdentity,
+  needsIdentityRenewal,
 } from '../../protocols/volumes/identity.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
-import { inSlices, mapEach, type Work } from '../../util/slices.ts';
+import { type InterruptibleWork, inSlices, mapEach } from '../../util/slices.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
-import { definedDisks } from '../definitions/defined-disks.ts';
-import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
-import { contentsOf } from '../definitions/domain-contents.ts';
+import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
+import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
+import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
 import { refuseOtherWriter } from './writers.ts';
 
-const sampledSchema = z.object({ top: z.string().optional(), summary: z.string().optional() });
-const RECORDS: DocumentKind<VolumeRecord> = {
+const backingSampleSchema = z.object({
+  top: z.string().optional(),
+  summary: z.string().optional(),
+});
+const VOLUME_RECORDS: DocumentKind<VolumeRecord> = {
   prefix: 'volumes/',
   purpose: 'upkeep',
   schema: z.object({
     host: name,
     revision: amount,
     volumes: z.array(namedVolumeSchema).max(VOLUMES_MAX),
-    backing: z.array(namedVolumeSchema.and(sampledSchema)).max(VOLUMES_MAX),
+    backing: z.array(namedVolumeSchema.and(backingSampleSchema)).max(VOLUMES_MAX),
     provenShared: z.array(z.string()).max(VOLUMES_MAX),
   }),
 };
 
 /** An identity can change under a running VM: `pvmove` does that, and so does deleting a probe. */
-const RENEW_EVERY_US = 60_000_000;
-const RETRY_AFTER_US = 2_000_000;
+const IDENTITY_RENEW_INTERVAL_US = 60_000_000;
+const RECORD_RETRY_DELAY_US = 2_000_000;
 /** More than each new record adds, so that those of vanished VMs cannot pile up. */
-const PRUNED_AT_ONCE = 4;
+const PRUNE_BATCH_SIZE = 4;
 
 /** The work of recording one revision of a VM's history. */
-interface Recording {
+interface RecordingState {
   readonly revision: number;
   dueUs: number;
   /** Kept for the next try, because new probes would in time displace the one in the log. */
-  readonly identified: Map<string, NamedVolume>;
+  readonly volumesByFile: Map<string, NamedVolume>;
   readonly provenShared: Set<string>;
   /** The `FoundVolume.localId` that each path had while its probe was there. */
   readonly localIds: Map<string, string>;
   /** The samples of backing files, by their chain. Only a commit writes to them, and it shortens that. */
-  readonly summaries: Map<string, string | undefined>;
+  readonly backingSummaries: Map<string, string | undefined>;
 }
 
 /** Returns those of the files that some other host provably sees. */
-type FindShared = (files: readonly string[]) => Steps<readonly string[]>;
+type FindSharedFiles = (files: readonly string[]) => Steps<readonly string[]>;
 
 export class VolumeRegistry {
   readonly #dependencies: ShelfDependencies;
-  readonly #host: VolumeHost;
-  readonly #findShared: FindShared;
+  readonly #volumeHost: VolumeHost;
+  readonly #findSharedFiles: FindSharedFiles;
   readonly #records: Shelf<VolumeRecord>;
   readonly #definitions: Shelf<Definition>;
-  readonly #recordings = new WeakMap<Guest, Recording>();
+  readonly #recordings = new WeakMap<Guest, RecordingState>();
 
-  constructor(dependencies: ShelfDependencies, host: VolumeHost, findShared: FindShared) {
-    this.#findShared = findShared;
+  constructor(dependencies: ShelfDependencies, host: VolumeHost, findShared: FindSharedFiles) {
+    this.#findSharedFiles = findShared;
     this.#dependencies = dependencies;
-    this.#host = host;
-    this.#records = new Shelf(dependencies, RECORDS);
-    this.#definitions = new Shelf(dependencies, DEFINITIONS);
+    this.#volumeHost = host;
+    this.#records = new Shelf(dependencies, VOLUME_RECORDS);
+    this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
   }
 
   /** Call it regularly for a VM that runs here, with the images that its history has accepted. */
   keepCurrent(guest: Guest, images: readonly OpenImage[]): void {
-    const { clock } = this.#host;
+    const { clock } = this.#volumeHost;
     const vm = guest.reference.name;
     const revision = this.#ownRevision(vm);
-    const hasNothing = images.length === 0 && this.#records.get(vm) === null;
-    if (revision === null || hasNothing || this.#isPbft) return;
-    const last = this.#recordings.get(guest);
-    const recording = last?.revision === revision ? last : this.#begin(vm, revision);
+    const hasNothingToRecord = images.length === 0 && this.#records.get(vm) === null;
+    if (revision === null || hasNothingToRecord || this.#isPbft) return;
+    const lastRecording = this.#recordings.get(guest);
+    const recording =
+      lastRecording?.revision === revision ? lastRecording : this.#begin(vm, revision);
     if (clock.nowUs() < recording.dueUs) return;
     this.#recordings.set(guest, recording);
     recording.dueUs = Number.POSITIVE_INFINITY;
     runSteps(clock, this.#record(guest, images, recording), ({ ok }) => {
-      recording.dueUs = clock.nowUs() + (ok ? RENEW_EVERY_US : RETRY_AFTER_US);
+      recording.dueUs = clock.nowUs() + (ok ? IDENTITY_RENEW_INTERVAL_US : RECORD_RETRY_DELAY_US);
     });
   }
 
@@ -149,22 +153,31 @@ export class VolumeRegistry {
       records: this.#records,
       definitions: this.#definitions,
     };
-    yield* refuseOtherWriter(this.#host, log, vm, spec);
+    yield* refuseOtherWriter(this.#volumeHost, log, vm, spec);
     if (record === null) return;
     // An adoption vouches only for the volumes of its own host.
     const currentAt = spec.kind === 'libvirt' && spec.host === host ? spec.currentAt : undefined;
-    const isAtItsDisks =
+    const isOnDiskHost =
       spec.kind === 'qemu' || homeOf(spec, applied.machine.histories.get(vm)) === host;
-    const boot = { ...spec, vm, host, files: filesOf(spec), currentAt, isAtItsDisks };
+    const boot = {
+      ...spec,
+      vm,
+      host,
+      files: diskFilesOf(spec),
+      currentAt,
+      canStartWithoutProof: isOnDiskHost,
+    };
     for (const volume of volumesToCheck(boot, record)) {
-      const volumeLookup = yield* findVolume(this.#host, volume.file);
+      const volumeLookup = yield* findVolume(this.#volumeHost, volume.file);
       const refusal = refusalOfVolume(boot, record, volume, volumeLookup);
       if (refusal !== null) throw refusal;
     }
-    for (const { file, identity, top, summary } of backingToCheck(boot, record)) {
-      if (compareVolumeIdentity(identity, yield* findVolume(this.#host, file)) !== 'different')
+    for (const { file, identity, top, summary } of backingVolumesToCheck(boot, record)) {
+      if (
+        compareVolumeIdentity(identity, yield* findVolume(this.#volumeHost, file)) !== 'different'
+      )
         continue;
-      const samples = yield* samplesOf(this.#host, file, 'quick');
+      const samples = yield* samplesOf(this.#volumeHost, file, 'quick');
       if (samples === null || samples.summary === summary) continue;
       const what = `${file}, a backing file of ${top}, has other content on ${host} than "${vm}" last read on ${record.host}`;
       throw wrongVolumeError(boot, what);
@@ -181,7 +194,7 @@ export class VolumeRegistry {
     const record = this.#isPbft ? null : this.#records.get(vm);
     const logged =
       record !== null && (spec.currentAt ?? -1) < record.revision ? record.volumes : [];
-    const files = definedDisks(spec)
+    const files = writtenDisksOfSpec(spec)
       .map(({ location }) => location)
       .filter((file) => isDeclaredShared(file, spec.sharedDisks))
       .filter((file) => !logged.some((volume) => volume.file === file));
@@ -192,10 +205,13 @@ export class VolumeRegistry {
   loggedVolumesFor(vm: string): LoggedVolumes {
     const sourceEpoch =
       this.#dependencies.applied.machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
-    return { sourceEpoch, ofOtherVms: () => inSlices(this.#host.clock, this.#usedByOthers(vm)) };
+    return {
+      sourceEpoch,
+      ofOtherVms: () => inSlices(this.#volumeHost.clock, this.#usedByOthers(vm)),
+    };
   }
 
-  *#usedByOthers(vm: string): Work<readonly UsedVolume[]> {
+  *#usedByOthers(vm: string): InterruptibleWork<readonly UsedVolume[]> {
     yield* this.#definitions.parseAll();
     const { machine } = this.#dependencies.applied;
     const vms = new Set([
@@ -211,40 +227,40 @@ export class VolumeRegistry {
     const { self, applied } = this.#dependencies;
     const { volumes = [], backing = [] } = this.#records.get(vm) ?? {};
     const images = applied.machine.histories.get(vm)?.images ?? [];
-    const current = images.map(({ file, host }): UsedVolume => {
+    const currentVolumes = images.map(({ file, host }): UsedVolume => {
       const identity = volumes.find((each) => each.file === file)?.identity ?? null;
       const isKnownElsewhere =
-        (host ?? self) !== self && identity !== null && isIdentified(identity);
+        (host ?? self) !== self && identity !== null && hasStorageIdentity(identity);
       return { vm, file, identity, isNamedHere: !isKnownElsewhere && !isCephImage(file) };
     });
     const registeredFiles = new Set(
       images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]),
     );
     const definition = this.#definitions.get(vm);
-    const unopened = (definition ? filesOf(definition.spec) : []).filter(
+    const unopenedFiles = (definition ? diskFilesOf(definition.spec) : []).filter(
       (file) => !registeredFiles.has(file),
     );
     return [
-      ...current,
+      ...currentVolumes,
       ...volumes
         .filter(({ file }) => isCephImage(file))
         .map((each) => ({ ...each, vm, isNamedHere: false })),
-      ...backing.map((each) => ({ ...each, vm, isNamedHere: !isIdentified(each.identity) })),
-      ...unopened.map((file) => ({ vm, file, identity: null, isNamedHere: true })),
+      ...backing.map((each) => ({ ...each, vm, isNamedHere: !hasStorageIdentity(each.identity) })),
+      ...unopenedFiles.map((file) => ({ vm, file, identity: null, isNamedHere: true })),
     ];
   }
 
   /** A restarted agent carries on with the identities that it has logged. */
-  #begin(vm: string, revision: number): Recording {
+  #begin(vm: string, revision: number): RecordingState {
     const logged = this.#records.get(vm);
     const { volumes = [], provenShared = [] } = logged?.revision === revision ? logged : {};
     const identified = new Map(volumes.map((each) => [each.file, each]));
     return {
       revision,
       dueUs: 0,
-      identified,
+      volumesByFile: identified,
       localIds: new Map(),
-      summaries: new Map(),
+      backingSummaries: new Map(),
       provenShared: new Set(provenShared),
     };
   }
@@ -252,7 +268,7 @@ export class VolumeRegistry {
   *#record(
     { reference: { name: vm, kind } }: Guest,
     images: readonly OpenImage[],
-    recording: Recording,
+    recording: RecordingState,
   ): Steps<void> {
     const { revision, provenShared } = recording;
     // The definition of a plain QEMU VM says of each disk whether it is shared.
@@ -265,7 +281,7 @@ export class VolumeRegistry {
     }
     const backing: BackingVolume[] = [];
     for (const image of images) backing.push(...(yield* this.#backingOf(image, recording)));
-    const record = RECORDS.schema.parse({
+    const record = VOLUME_RECORDS.schema.parse({
       host: this.#dependencies.self,
       revision,
       volumes,
@@ -281,16 +297,19 @@ export class VolumeRegistry {
 
   *#backingOf(
     { file: top, backingFiles, isShared }: OpenImage,
-    { summaries }: Recording,
+    { backingSummaries }: RecordingState,
   ): Steps<readonly BackingVolume[]> {
-    const volumes = yield* identify(this.#host, backingFiles);
+    const volumes = yield* identifyVolumes(this.#volumeHost, backingFiles);
     if (!isShared) return volumes;
     const backing: BackingVolume[] = [];
     for (const volume of volumes) {
       const key = JSON.stringify([volume, backingFiles]);
-      if (!summaries.has(key))
-        summaries.set(key, (yield* samplesOf(this.#host, volume.file, 'quick'))?.summary);
-      backing.push({ ...volume, top, summary: summaries.get(key) });
+      if (!backingSummaries.has(key))
+        backingSummaries.set(
+          key,
+          (yield* samplesOf(this.#volumeHost, volume.file, 'quick'))?.summary,
+        );
+      backing.push({ ...volume, top, summary: backingSummaries.get(key) });
     }
     return backing;
   }
@@ -299,47 +318,59 @@ export class VolumeRegistry {
   *#renew(
     file: string,
     isShared: boolean,
-    { identified, localIds }: Recording,
+    { volumesByFile, localIds }: RecordingState,
   ): Steps<NamedVolume | undefined> {
-    const before = identified.get(file);
+    const previousVolume = volumesByFile.get(file);
     const isCeph = isCephImage(file);
     // Asking Ceph takes a process, and an open image keeps its id.
-    if (isCeph && before && isIdentified(before.identity)) return before;
-    if (before && (yield* isUnchanged(this.#host, before, localIds.get(file)))) return before;
-    const volumeLookup = isCeph ? null : yield* findVolume(this.#host, file);
+    if (isCeph && previousVolume && hasStorageIdentity(previousVolume.identity))
+      return previousVolume;
+    if (
+      previousVolume &&
+      (yield* isVolumeUnchanged(this.#volumeHost, previousVolume, localIds.get(file)))
+    )
+      return previousVolume;
+    const volumeLookup = isCeph ? null : yield* findVolume(this.#volumeHost, file);
     const [volume] =
       isCeph ||
-      before === undefined ||
-      needsRenewal(before.identity, volumeLookup, localIds.get(file))
-        ? yield* identify(this.#host, [file], isShared ? 'log' : undefined)
-        : [before];
+      previousVolume === undefined ||
+      needsIdentityRenewal(previousVolume.identity, volumeLookup, localIds.get(file))
+        ? yield* identifyVolumes(this.#volumeHost, [file], isShared ? 'log' : undefined)
+        : [previousVolume];
     if (volume === undefined) return undefined;
-    identified.set(file, volume);
-    const isSame = (now: FoundVolume): boolean =>
+    volumesByFile.set(file, volume);
+    const isSameVolume = (now: FoundVolume): boolean =>
       compareVolumeIdentity(volume.identity, now) === 'same' ||
       (volume.identity.probe === null && hasSameInode(volume.identity, now.identity));
-    if (volumeLookup && (volume !== before || isSame(volumeLookup)))
+    if (volumeLookup && (volume !== previousVolume || isSameVolume(volumeLookup)))
       localIds.set(file, volumeLookup.localId);
     return volume;
   }
 
   /** An overlay counts as shared only together with its backing files. */
-  *#proveUndeclared(vm: string, images: readonly OpenImage[], recording: Recording): Steps<void> {
-    const { provenShared, identified } = recording;
+  *#proveUndeclared(
+    vm: string,
+    images: readonly OpenImage[],
+    recording: RecordingState,
+  ): Steps<void> {
+    const { provenShared, volumesByFile } = recording;
     const spec = this.#definitions.get(vm)?.spec;
-    const declared = spec?.kind === 'libvirt' ? spec.sharedDisks : [];
+    const declaredShared = spec?.kind === 'libvirt' ? spec.sharedDisks : [];
     for (const { file, isShared, backingFiles } of images) {
       if (isShared || provenShared.has(file)) continue;
-      const chain = [file, ...backingFiles.filter((each) => !isDeclaredShared(each, declared))];
-      if ((yield* this.#findShared(chain)).length < chain.length) continue;
-      for (const each of chain) provenShared.add(each);
-      identified.delete(file);
+      const backingChain = [
+        file,
+        ...backingFiles.filter((each) => !isDeclaredShared(each, declaredShared)),
+      ];
+      if ((yield* this.#findSharedFiles(backingChain)).length < backingChain.length) continue;
+      for (const each of backingChain) provenShared.add(each);
+      volumesByFile.delete(file);
     }
   }
 
   #prune(): void {
     const removedVms = [...this.#records.names()].filter((vm) => !this.#exists(vm));
-    for (const vm of removedVms.slice(0, PRUNED_AT_ONCE)) this.#records.put(vm, null, () => {});
+    for (const vm of removedVms.slice(0, PRUNE_BATCH_SIZE)) this.#records.put(vm, null, () => {});
   }
 
   /** The revision of the VM's history. Null if another host has owned the VM since this one. */
@@ -358,8 +389,8 @@ export class VolumeRegistry {
   }
 }
 
-function filesOf(spec: StoredSpec): readonly string[] {
+function diskFilesOf(spec: StoredSpec): readonly string[] {
   if (spec.kind === 'memory') return [];
   if (spec.kind === 'qemu') return [...spec.sharedDisks, ...spec.localDisks];
-  return contentsOf(spec)?.files ?? [];
+  return domainContentsOf(spec)?.files ?? [];
 }

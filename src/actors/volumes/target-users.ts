@@ -12,32 +12,32 @@ import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
 
-const path = z.string().startsWith('/').max(4096);
+const pathSchema = z.string().startsWith('/').max(4096);
 const targetSchema = namedVolumeSchema.and(z.object({ machine: z.string(), localId: z.string() }));
-const userSchema: z.ZodType<User> = z.object({
+const targetUserSchema: z.ZodType<TargetUser> = z.object({
   vm: z.string().max(256),
-  file: path,
+  file: pathSchema,
   isUnreadable: z.boolean().optional(),
 });
 
 export const targetQuestionSchema: z.ZodType<TargetQuestion> = z.union([
-  z.object({ identify: path }),
+  z.object({ identify: pathSchema }),
   z.object({ userOf: targetSchema, except: z.string() }),
 ]);
 
-interface Target extends NamedVolume {
+interface TargetVolume extends NamedVolume {
   readonly machine: string;
   /** Tells a device without an identity, but only on the same `machine`. */
   readonly localId: string;
 }
 
-interface User extends DomainFile {
+interface TargetUser extends DomainFile {
   /** The disk may or may not be the target. An older host takes it for the target, and refuses too. */
   readonly isUnreadable?: boolean | undefined;
 }
 
 /** The host was busy, or its storage failed or hung. Any other error means that it is too old. */
-const UNKNOWN: readonly ErrorCode[] = [
+const INCONCLUSIVE_ERROR_CODES: readonly ErrorCode[] = [
   'ERR_DWCP_STORAGE',
   'ERR_DWCP_PEER_UNREACHABLE',
   'ERR_DWCP_LIMIT',
@@ -45,7 +45,7 @@ const UNKNOWN: readonly ErrorCode[] = [
 
 export type TargetQuestion =
   | { readonly identify: string }
-  | { readonly userOf: Target; readonly except: string };
+  | { readonly userOf: TargetVolume; readonly except: string };
 
 /** Returns each host's answer or `DwcpError`, without the hosts that are down. */
 export type AskHosts = (
@@ -56,7 +56,7 @@ export type AskHosts = (
 export function* answerAboutTarget(
   host: VolumeHost,
   question: TargetQuestion,
-): Steps<Target | User | null> {
+): Steps<TargetVolume | TargetUser | null> {
   if ('identify' in question) {
     const { identify: file } = question;
     const found = yield* findVolume(host, file);
@@ -65,18 +65,18 @@ export function* answerAboutTarget(
     );
   }
   const { userOf: target, except } = question;
-  let unreadable: User | null = null;
+  let unreadableUser: TargetUser | null = null;
   for (const user of host.domainFiles?.() ?? []) {
     if (user.vm === except) continue;
     // One domain's failing storage must not hide the others.
     const lookup = yield* tryCall<FoundVolume | null>((done) => host.find(user.file, done));
-    if (!lookup.ok) unreadable ??= { ...user, isUnreadable: true };
+    if (!lookup.ok) unreadableUser ??= { ...user, isUnreadable: true };
     const found = lookup.ok ? lookup.value : null;
     if (found === null) continue;
-    const isSameHere = target.machine === host.machine && target.localId === found.localId;
-    if (isSameHere || overlaps(found.identity, target.identity)) return user;
+    const isSameLocalVolume = target.machine === host.machine && target.localId === found.localId;
+    if (isSameLocalVolume || overlaps(found.identity, target.identity)) return user;
   }
-  return unreadable;
+  return unreadableUser;
 }
 
 export function* refuseUsedTargets(
@@ -90,13 +90,13 @@ export function* refuseUsedTargets(
 ): Steps<void> {
   for (const disk of copied) {
     if (!disk.mayOverwrite || disk.target === null) continue;
-    const identified = yield* ask([to], { identify: disk.target });
-    refuseUnanswered(disk, to, identified.get(to));
-    const { data: target } = targetSchema.safeParse(identified.get(to));
+    const identifyReplies = yield* ask([to], { identify: disk.target });
+    throwIfInconclusive(disk, to, identifyReplies.get(to));
+    const { data: target } = targetSchema.safeParse(identifyReplies.get(to));
     if (target === undefined) continue;
     for (const [host, reply] of yield* ask(hosts, { userOf: target, except: vm })) {
-      refuseUnanswered(disk, host, reply);
-      const { data: user } = userSchema.safeParse(reply);
+      throwIfInconclusive(disk, host, reply);
+      const { data: user } = targetUserSchema.safeParse(reply);
       if (user === undefined) continue;
       if (user.isUnreadable)
         throw targetMayBeUsedError(disk, host, `cannot read ${user.file}, a disk of "${user.vm}"`);
@@ -106,8 +106,8 @@ export function* refuseUsedTargets(
   }
 }
 
-function refuseUnanswered(disk: CopiedDisk, host: string, reply: unknown): void {
-  if (reply instanceof DwcpError && UNKNOWN.includes(reply.code))
+function throwIfInconclusive(disk: CopiedDisk, host: string, reply: unknown): void {
+  if (reply instanceof DwcpError && INCONCLUSIVE_ERROR_CODES.includes(reply.code))
     throw targetMayBeUsedError(disk, host, reply.message);
 }
 

@@ -1,8 +1,8 @@
 /** Everything that a node does with the identities of volumes, for every kind of VM. */
 
 import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
-import { forAllSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
-import { identify } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { forAllDisksSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
+import { identifyVolumes } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
@@ -19,13 +19,18 @@ import { randomHex } from '../ids.ts';
 import { linkDownError } from '../link/errors.ts';
 import type { PeerLinks } from '../router.ts';
 import type { NodeView } from '../view/view.ts';
-import { answerPeer, type ComparedVolume, readAnswers, type VolumeQuery } from './comparison.ts';
 import {
-  compareFlushed,
+  answerVolumeQueries,
+  type ComparedVolume,
+  parseVolumeAnswers,
+  type VolumeQuery,
+} from './comparison.ts';
+import {
+  compareFlushedVolumes,
   describeWithVolumes,
-  findShared,
+  findSharedFiles,
+  type MigrationRoute,
   parseUnprovenVolumes,
-  type Route,
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
 import {
@@ -36,11 +41,11 @@ import {
 } from './target-users.ts';
 
 /** The prefix of the calls between hosts, and the link feature of a host that answers them. */
-export const VOLUMES = 'volumes';
+export const VOLUMES_FEATURE = 'volumes';
 /** The VM is frozen while its volumes are sampled, so storage that hangs must not hold it up. */
-const SAMPLE_WITHIN_US = 10_000_000;
+const SAMPLING_TIMEOUT_US = 10_000_000;
 /** For a host that a start or a migration can do without. Both are awaited for much longer. */
-const ANSWER_WITHIN_MS = 5_000;
+const PEER_ANSWER_TIMEOUT_MS = 5_000;
 const PEERS_ASKED_MAX = 8;
 
 export interface VolumesDependencies extends ShelfDependencies {
@@ -53,21 +58,22 @@ export class HostVolumes {
   readonly registry: VolumeRegistry;
   readonly calls: ActorRef<CallsMessage>;
   readonly #dependencies: VolumesDependencies;
-  readonly #host: VolumeHost;
+  readonly #volumeHost: VolumeHost;
 
   constructor(actors: ActorHost, host: VolumeHost, dependencies: VolumesDependencies) {
     this.#dependencies = dependencies;
-    this.#host = host;
+    this.#volumeHost = host;
     this.registry = new VolumeRegistry(dependencies, host, (files) => this.#findShared(files));
     const actor = callActor({
-      send: (peer, body) => dependencies.links.send(peer, { from: VOLUMES, to: VOLUMES, body }),
+      send: (peer, body) =>
+        dependencies.links.send(peer, { from: VOLUMES_FEATURE, to: VOLUMES_FEATURE, body }),
       serve: (payload, done) => runSteps(host.clock, this.#answer(payload), done),
     });
-    this.calls = actors.spawn({ ...actor, name: VOLUMES });
+    this.calls = actors.spawn({ ...actor, name: VOLUMES_FEATURE });
   }
 
   checkBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
-    runSteps(this.#host.clock, this.#checkBoot(vm, spec), done);
+    runSteps(this.#volumeHost.clock, this.#checkBoot(vm, spec), done);
   }
 
   /** `guest` must have `describe` and `images`. */
@@ -76,7 +82,7 @@ export class HostVolumes {
     options: MigrationRequestOptions & { readonly to: string },
     done: Completion<GuestDescription>,
   ): void {
-    runSteps(this.#host.clock, this.#describe(guest, options), done);
+    runSteps(this.#volumeHost.clock, this.#describe(guest, options), done);
   }
 
   /** The last check before a frozen VM is handed to `to`. Completes at once if all was proven. */
@@ -89,13 +95,15 @@ export class HostVolumes {
       const hint = 'Check that the storage answers on both hosts, and migrate again.';
       return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
     };
-    const comparing = compareFlushed(this.#route(to), unproven);
-    withTimeout(this.#host.clock, SAMPLE_WITHIN_US, comparing, timeoutError, done);
+    const comparing = compareFlushedVolumes(this.#route(to), unproven);
+    withTimeout(this.#volumeHost.clock, SAMPLING_TIMEOUT_US, comparing, timeoutError, done);
   }
 
   #answer(payload: unknown): Steps<unknown> {
     const { data: question } = targetQuestionSchema.safeParse(payload);
-    return question ? answerAboutTarget(this.#host, question) : answerPeer(this.#host, payload);
+    return question
+      ? answerAboutTarget(this.#volumeHost, question)
+      : answerVolumeQueries(this.#volumeHost, payload);
   }
 
   *#describe(
@@ -122,23 +130,23 @@ export class HostVolumes {
     const ask = (peer: string, done: Completion<unknown>): void => {
       if (peer === self)
         return withTimeout(
-          this.#host.clock,
-          ANSWER_WITHIN_MS * 1000,
+          this.#volumeHost.clock,
+          PEER_ANSWER_TIMEOUT_MS * 1000,
           this.#answer(request),
           () => noAnswerError(self),
           done,
         );
-      this.#callPeer(peer, request, ANSWER_WITHIN_MS, done);
+      this.#callPeer(peer, request, PEER_ANSWER_TIMEOUT_MS, done);
     };
     const capableHosts = hosts.filter(
-      (host) => host === self || links.featuresOf(host)?.includes(VOLUMES),
+      (host) => host === self || links.featuresOf(host)?.includes(VOLUMES_FEATURE),
     );
     const collectAnswer = (host: string, done: Completion<void>): void =>
       ask(host, (payload) => {
         answers.set(host, payload.ok ? payload.value : payload.error);
         done(succeeded(undefined));
       });
-    yield* call<void>((done) => forAllSettled(capableHosts, collectAnswer, done));
+    yield* call<void>((done) => forAllDisksSettled(capableHosts, collectAnswer, done));
     return answers;
   }
 
@@ -147,42 +155,44 @@ export class HostVolumes {
     yield* this.registry.checkBoot(vm, spec);
     const unlogged = spec.kind === 'libvirt' ? this.registry.unlogged(vm, spec) : null;
     const { self: host, links } = this.#dependencies;
-    if (unlogged === null || !links.featuresOf(unlogged.home)?.includes(VOLUMES)) return;
+    if (unlogged === null || !links.featuresOf(unlogged.home)?.includes(VOLUMES_FEATURE)) return;
     const { home, files } = unlogged;
-    const volumes = yield* identify(this.#host, files, 'migration');
+    const volumes = yield* identifyVolumes(this.#volumeHost, files, 'migration');
     if (volumes.length === 0) return;
     const compared = yield* tryCall<readonly ComparedVolume[]>((done) =>
-      runSteps(this.#host.clock, this.#compare(home, volumes, ANSWER_WITHIN_MS), done),
+      runSteps(this.#volumeHost.clock, this.#compare(home, volumes, PEER_ANSWER_TIMEOUT_MS), done),
     );
-    const other = compared.ok && compared.value.find(({ verdict }) => verdict === 'different');
-    if (!other) return;
-    const what = `${other.file} on ${host} is not the volume that "${vm}" has on ${home}`;
+    const mismatch = compared.ok && compared.value.find(({ verdict }) => verdict === 'different');
+    if (!mismatch) return;
+    const what = `${mismatch.file} on ${host} is not the volume that "${vm}" has on ${home}`;
     throw wrongVolumeError({ vm, kind: 'libvirt', host }, what);
   }
 
   *#findShared(files: readonly string[]): Steps<readonly string[]> {
     const routes = [...this.#dependencies.view.links.keys()].map((peer) => this.#route(peer));
-    const proven: string[] = [];
-    for (const route of routes.filter(({ isOlder }) => !isOlder).slice(0, PEERS_ASKED_MAX)) {
-      const open = files.filter((file) => !proven.includes(file));
-      if (open.length === 0) break;
+    const provenFiles: string[] = [];
+    for (const route of routes
+      .filter(({ isOlder: lacksVolumeSupport }) => !lacksVolumeSupport)
+      .slice(0, PEERS_ASKED_MAX)) {
+      const unprovenFiles = files.filter((file) => !provenFiles.includes(file));
+      if (unprovenFiles.length === 0) break;
       const found = yield* tryCall<readonly string[]>((done) =>
-        runSteps(this.#host.clock, findShared(route, open), done),
+        runSteps(this.#volumeHost.clock, findSharedFiles(route, unprovenFiles), done),
       );
-      if (found.ok) proven.push(...found.value);
+      if (found.ok) provenFiles.push(...found.value);
     }
-    return proven;
+    return provenFiles;
   }
 
-  #route(to: string): Route {
+  #route(to: string): MigrationRoute {
     const { self: from, links } = this.#dependencies;
-    const isOlder = links.featuresOf(to)?.includes(VOLUMES) === false;
+    const lacksVolumeSupport = links.featuresOf(to)?.includes(VOLUMES_FEATURE) === false;
     return {
-      host: this.#host,
+      host: this.#volumeHost,
       from,
       to,
-      isOlder,
-      compare: (queries) => this.#compare(to, queries),
+      isOlder: lacksVolumeSupport,
+      compareVolumes: (queries) => this.#compare(to, queries),
     };
   }
 
@@ -194,7 +204,7 @@ export class HostVolumes {
     if (request.length === 0) return [];
     if (this.#dependencies.links.featuresOf(peer) === null) throw linkDownError(peer);
     const payload = yield* call((done) => this.#callPeer(peer, request, timeoutMs, done));
-    return readAnswers(request, payload);
+    return parseVolumeAnswers(request, payload);
   }
 
   #callPeer(
@@ -215,13 +225,13 @@ function withTimeout<T>(
   timeoutError: () => DwcpError,
   done: Completion<T>,
 ): void {
-  let isLate = false;
+  let hasTimedOut = false;
   const timer = clock.setTimer(clock.nowUs() + limitUs, () => {
-    isLate = true;
+    hasTimedOut = true;
     done(failed(timeoutError()));
   });
   runSteps(clock, steps, (outcome) => {
     timer.cancel();
-    if (!isLate) done(outcome);
+    if (!hasTimedOut) done(outcome);
   });
 }

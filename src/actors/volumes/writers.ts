@@ -9,14 +9,14 @@ import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { displayName } from '../../protocols/vmm/disks/ceph-names.ts';
 import type { VolumeRecord } from '../../protocols/volumes/boot.ts';
-import { isIdentified, mayHold, overlaps } from '../../protocols/volumes/identity.ts';
+import { hasStorageIdentity, mayBeUsedVolume, overlaps } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Steps } from '../../util/steps.ts';
 import type { Shelf } from '../consensus/shelf.ts';
-import { definedDisks } from '../definitions/defined-disks.ts';
+import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
 import type { Definition } from '../definitions/definition.ts';
 
-export interface WritersLog {
+export interface VolumeLogView {
   readonly self: string;
   readonly machine: OwnershipMachine;
   readonly records: Shelf<VolumeRecord>;
@@ -32,26 +32,29 @@ interface WrittenVolume extends NamedVolume {
 
 export function* refuseOtherWriter(
   host: VolumeHost,
-  log: WritersLog,
+  log: VolumeLogView,
   vm: string,
   spec: StoredSpec,
 ): Steps<void> {
   const { self } = log;
   const record = log.records.get(vm);
-  const written = writtenByOthers(log, vm);
-  const devices = written.filter(({ identity }) => identity.isDevice && isIdentified(identity));
-  for (const { location: file, isShareable } of definedDisks(spec)) {
+  const writtenVolumes = volumesWrittenByOthers(log, vm);
+  const writtenDevices = writtenVolumes.filter(
+    ({ identity }) => identity.isDevice && hasStorageIdentity(identity),
+  );
+  for (const { location: file, isShareable } of writtenDisksOfSpec(spec)) {
     // A clone of a file system keeps its inodes, so a file needs the proof that it is shared.
-    const proven = record?.volumes.find(
+    const provenVolume = record?.volumes.find(
       (each) => each.file === file && record.provenShared.includes(file),
     );
-    const isAsked = devices.length > 0 && file.startsWith('/');
-    const found = isAsked ? yield* findVolume(host, file) : null;
+    const needsLookup = writtenDevices.length > 0 && file.startsWith('/');
+    const found = needsLookup ? yield* findVolume(host, file) : null;
     const writer = [
-      ...written.filter(
-        ({ owner, identity }) => owner !== self && proven && overlaps(identity, proven.identity),
+      ...writtenVolumes.filter(
+        ({ owner, identity }) =>
+          owner !== self && provenVolume && overlaps(identity, provenVolume.identity),
       ),
-      ...devices.filter(({ identity }) => found && mayHold(found, identity, false)),
+      ...writtenDevices.filter(({ identity }) => found && mayBeUsedVolume(found, identity, false)),
     ].find((other) => !(isShareable && other.isShareable));
     if (writer === undefined) continue;
     const what = `"${vm}" cannot start on ${self}: "${writer.vm}" on ${writer.owner} uses its disk ${file}`;
@@ -61,8 +64,8 @@ export function* refuseOtherWriter(
 }
 
 /** Leaves out the host that still owns `vm`, because a failover powers that off before the boot. */
-function writtenByOthers(
-  { self, machine, records, definitions }: WritersLog,
+function volumesWrittenByOthers(
+  { self, machine, records, definitions }: VolumeLogView,
   vm: string,
 ): readonly WrittenVolume[] {
   const fencedHost = machine.get(vm)?.owner;
@@ -70,9 +73,9 @@ function writtenByOthers(
     if (other === vm || (owner === fencedHost && owner !== self)) return [];
     const { images = [], isSameRun } = machine.histories.get(other) ?? {};
     const spec = definitions.get(other)?.spec;
-    const defined = spec ? definedDisks(spec) : [];
+    const disks = spec ? writtenDisksOfSpec(spec) : [];
     return (records.get(other)?.volumes ?? []).flatMap((volume) => {
-      const disk = defined.find(({ location }) => location === volume.file);
+      const disk = disks.find(({ location }) => location === volume.file);
       const isOpen = isSameRun
         ? images.some(({ file, drive }) => file === volume.file && drive !== null)
         : disk !== undefined;

@@ -17,30 +17,30 @@ type BackupPart = Sendable<admin.BackupPart>;
 type BackupCall = ServerWritableStream<object, BackupPart>;
 type RestoreCall = ServerReadableStream<admin.BackupPart, object>;
 
-const PART_BYTES = 256 << 10;
+const BACKUP_PART_BYTES = 256 << 10;
 /** The quota of definitions, with room for their indentation. */
-const FILE_BYTES_MAX = 384 * 2 ** 20;
+const BACKUP_BYTES_MAX = 384 * 2 ** 20;
 
 export async function answerBackup(recovery: ClusterRecovery, call: BackupCall): Promise<void> {
   const { parts, ...summary } = await recovery.backupInParts();
-  Readable.from(messagesOf(parts, JSON.stringify(summary))).pipe(call as Writable);
+  Readable.from(backupMessagesOf(parts, JSON.stringify(summary))).pipe(call as Writable);
 }
 
 export async function answerRestore(
   recovery: ClusterRecovery,
   call: RestoreCall,
 ): Promise<admin.RecoveryJson> {
-  return { json: JSON.stringify(await recovery.restore(await receive(call))) };
+  return { json: JSON.stringify(await recovery.restore(await receiveBackupParts(call))) };
 }
 
-async function* messagesOf(
+async function* backupMessagesOf(
   parts: readonly string[],
   summaryJson: string,
 ): AsyncGenerator<BackupPart> {
   let text = '';
   for (const part of parts) {
     text += part;
-    if (text.length < PART_BYTES) continue;
+    if (text.length < BACKUP_PART_BYTES) continue;
     yield { data: Buffer.from(text) };
     text = '';
     await nextTurn();
@@ -48,20 +48,20 @@ async function* messagesOf(
   yield { data: Buffer.from(text), summaryJson };
 }
 
-async function receive(call: RestoreCall): Promise<readonly string[]> {
+async function receiveBackupParts(call: RestoreCall): Promise<readonly string[]> {
   const decoder = new StringDecoder();
   const parts: string[] = [];
   let sizeBytes = 0;
   for await (const { data } of call.iterator({ destroyOnReturn: false })) {
     sizeBytes += data.length;
-    if (sizeBytes > FILE_BYTES_MAX) throw tooLarge();
+    if (sizeBytes > BACKUP_BYTES_MAX) throw backupTooLargeError();
     if (data.length > 0) parts.push(decoder.write(data));
   }
   return [...parts, decoder.end()];
 }
 
-function tooLarge(): DwcpError {
-  const what = `cannot restore the backup: it is larger than ${FILE_BYTES_MAX / 2 ** 20} MiB`;
+function backupTooLargeError(): DwcpError {
+  const what = `cannot restore the backup: it is larger than ${BACKUP_BYTES_MAX / 2 ** 20} MiB`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Nothing was changed. Use a file as "dwcp backup" wrote it.',
   });
@@ -86,8 +86,8 @@ export function uploadBackup(
 ): Promise<RestoreReport> {
   const { path, requestSerialize: write, responseDeserialize: read } = adminMethods.restore;
   const bytes = Buffer.from(text);
-  const parts = Array.from({ length: Math.ceil(bytes.length / PART_BYTES) }, (_, at) => ({
-    data: bytes.subarray(at * PART_BYTES, (at + 1) * PART_BYTES),
+  const parts = Array.from({ length: Math.ceil(bytes.length / BACKUP_PART_BYTES) }, (_, at) => ({
+    data: bytes.subarray(at * BACKUP_PART_BYTES, (at + 1) * BACKUP_PART_BYTES),
   }));
   return new Promise((resolve, reject) => {
     const call = client.makeClientStreamRequest(path, write, read, { deadline }, (error, reply) =>

@@ -5,7 +5,7 @@
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 
-const KEY = 'dwcp-error-bin';
+const ERROR_METADATA_KEY = 'dwcp-error-bin';
 /** An error travels in HTTP/2 headers, which hold 64 KiB in all. These bounds leave room for the encoding. */
 const DETAILS_BYTES_MAX = 2 * 1024;
 const MESSAGE_BYTES_MAX = 32 * 1024;
@@ -28,7 +28,10 @@ export function toGrpcFailure(error: unknown): GrpcFailure {
   }
   const message = truncateText(error.message, MESSAGE_BYTES_MAX);
   const hint = error.hint && truncateText(error.hint, HINT_BYTES_MAX);
-  metadata.set(KEY, Buffer.from(JSON.stringify({ code: error.code, message, hint })));
+  metadata.set(
+    ERROR_METADATA_KEY,
+    Buffer.from(JSON.stringify({ code: error.code, message, hint })),
+  );
   const details = truncateText(message, DETAILS_BYTES_MAX);
   return { code: status.FAILED_PRECONDITION, details, metadata };
 }
@@ -38,24 +41,24 @@ export function toGrpcFailure(error: unknown): GrpcFailure {
  * states the cause.
  */
 function truncateText(text: string, bytesMax: number): string {
-  let short = text;
+  let truncated = text;
   for (
     let keptLength = bytesMax >> 1;
-    Buffer.byteLength(JSON.stringify(short)) > bytesMax;
+    Buffer.byteLength(JSON.stringify(truncated)) > bytesMax;
     keptLength >>= 1
   ) {
     if (2 * keptLength < text.length)
-      short = `${text.slice(0, keptLength)} [...] ${text.slice(-keptLength)}`;
+      truncated = `${text.slice(0, keptLength)} [...] ${text.slice(-keptLength)}`;
   }
   // Cutting may split a surrogate pair, which gRPC cannot encode. Converting to UTF-8 and back
   // replaces the stray half.
-  return Buffer.from(short).toString();
+  return Buffer.from(truncated).toString();
 }
 
 export function fromGrpcError(error: ServiceError, address: string): DwcpError {
-  const [packed] = error.metadata?.get(KEY) ?? [];
-  if (packed instanceof Buffer) {
-    const { code, message, hint } = JSON.parse(packed.toString('utf8')) as {
+  const [encodedError] = error.metadata?.get(ERROR_METADATA_KEY) ?? [];
+  if (encodedError instanceof Buffer) {
+    const { code, message, hint } = JSON.parse(encodedError.toString('utf8')) as {
       code: ErrorCode;
       message: string;
       hint: string | null;

@@ -11,7 +11,7 @@ export type FollowedMigration = Pick<MigrationSession, 'progress$' | 'done'>;
 /** `done` also rejects if the migration is held again. */
 export function followCutover(node: DwcpNode, migrationId: string): FollowedMigration {
   const progress$ = new ReplaySubject<MigrationStatus>(1);
-  const following = node.events$
+  const subscription = node.events$
     .pipe(
       filter((event) => event.type === 'migration'),
       map(({ status }) => status),
@@ -20,18 +20,18 @@ export function followCutover(node: DwcpNode, migrationId: string): FollowedMigr
     .subscribe(progress$);
   const done = node
     .cutover(migrationId)
-    .then(() => firstValueFrom(progress$.pipe(filter(isOver))))
-    .then(receiptOf)
-    .finally(() => following.unsubscribe());
+    .then(() => firstValueFrom(progress$.pipe(filter(isCutoverOver))))
+    .then(receiptOrThrow)
+    .finally(() => subscription.unsubscribe());
   return { progress$, done };
 }
 
-function isOver({ phase, hold, receipt }: MigrationStatus): boolean {
+function isCutoverOver({ phase, hold, receipt }: MigrationStatus): boolean {
   const isHeldAgain = hold?.isCuttingOver === false && hold.problem !== null;
   return receipt !== null || phase === 'failed' || phase === 'cancelled' || isHeldAgain;
 }
 
-function receiptOf({ receipt, error, hold, reason }: MigrationStatus): MigrationReceipt {
+function receiptOrThrow({ receipt, error, hold, reason }: MigrationStatus): MigrationReceipt {
   if (receipt !== null) return receipt;
   const { code = 'ERR_DWCP_CANCELLED', message = reason, hint } = hold?.problem ?? error ?? {};
   throw new DwcpError(code as ErrorCode, message, hint ? { hint } : {});

@@ -23,33 +23,33 @@ import {
 import { guestFromWire } from './status-wire.ts';
 
 /** What one agent may ask of another. An RPC that is not listed is never forwarded. */
-const METHODS = [
+const FORWARDED_METHODS = [
   ...(['listGuests', 'checkMove', 'cancel', 'limitMigration', 'migrate', 'cutover'] as const),
   /** Asks for the latest event of a migration that `migrate` or `cutover` began to follow. */
   'follow',
 ] as const;
-type Method = (typeof METHODS)[number];
-type Unary = 'listGuests' | 'checkMove' | 'cancel' | 'limitMigration';
+type ForwardedMethod = (typeof FORWARDED_METHODS)[number];
+type ForwardedUnaryMethod = 'listGuests' | 'checkMove' | 'cancel' | 'limitMigration';
 
 /** Requests and answers are messages of `admin.proto` in base64, and must fit into one frame. */
 const MESSAGE_CHARS_MAX = 900_000;
-const message = z.base64().max(MESSAGE_CHARS_MAX);
+const base64MessageSchema = z.base64().max(MESSAGE_CHARS_MAX);
 const requestSchema = z.object({
-  method: z.enum(METHODS),
-  message,
+  method: z.enum(FORWARDED_METHODS),
+  message: base64MessageSchema,
   operator: z.string().refine((name) => operatorName.read(name) !== null),
 });
 
-const FOLLOW_EVERY_MS = 200;
-const FOLLOWED_MAX = 256;
+const FOLLOW_POLL_INTERVAL_MS = 200;
+const FOLLOWED_MIGRATIONS_MAX = 256;
 
-type Event = Sendable<admin.MigrateEvent>;
+type MigrationEvent = Sendable<admin.MigrateEvent>;
 
 /** An operator's requests about migrations. Each runs here or on the migration's source. */
-export class Migrations {
+export class MigrationForwarder {
   readonly #node: DwcpNode;
   /** The latest event or the error of each migration that another agent follows, by id. */
-  readonly #followed = new Map<string, Event | Error>();
+  readonly #latestEventsByKey = new Map<string, MigrationEvent | Error>();
 
   constructor(node: DwcpNode) {
     this.#node = node;
@@ -123,10 +123,12 @@ export class Migrations {
 
   async #sourceOfMigration(migrationId: string): Promise<string | null> {
     if (!this.#forwards) return null;
-    const isMeant = (each: { migrationId: string | null }) => each.migrationId === migrationId;
+    const hasMigrationId = (each: { migrationId: string | null }) =>
+      each.migrationId === migrationId;
     const { id, placement } = this.#node;
     const found =
-      this.#node.migrations().find(isMeant) ?? (await placement.moves()).moves.find(isMeant);
+      this.#node.migrations().find(hasMigrationId) ??
+      (await placement.moves()).moves.find(hasMigrationId);
     return found === undefined || found.from === id ? null : found.from;
   }
 
@@ -150,14 +152,14 @@ export class Migrations {
         const { progress, receipt } = adminMethods.migrate.responseDeserialize(answer);
         if (receipt) return receiptFromWire(receipt);
         if (progress) progress$.next(progressFromWire(progress));
-        await delay(FOLLOW_EVERY_MS);
+        await delay(FOLLOW_POLL_INTERVAL_MS);
       }
       throw new DwcpError('ERR_DWCP_CANCELLED', 'nobody follows the migration any more');
     };
     return { progress$, done: follow() };
   }
 
-  async #forwardCall<M extends Unary>(
+  async #forwardCall<M extends ForwardedUnaryMethod>(
     host: string,
     method: M,
     request: Sendable<Request<M>>,
@@ -168,7 +170,12 @@ export class Migrations {
     return responseDeserialize(answer);
   }
 
-  async #call(host: string, method: Method, request: Buffer, operator: string): Promise<Buffer> {
+  async #call(
+    host: string,
+    method: ForwardedMethod,
+    request: Buffer,
+    operator: string,
+  ): Promise<Buffer> {
     const node = this.#node;
     // A large cluster opens links on demand, which asking all hosts does.
     const hasLink = node.peers().some(({ id, connected }) => id === host && connected);
@@ -176,7 +183,10 @@ export class Migrations {
     const payload = { method, message: toBoundedBase64(request), operator };
     const answer = await adminChannels.get(node)?.call(host, payload);
     const hint = `Run the command on ${host}.`;
-    return Buffer.from(validate(message, answer, `the answer of ${host}`, hint), 'base64');
+    return Buffer.from(
+      validate(base64MessageSchema, answer, `the answer of ${host}`, hint),
+      'base64',
+    );
   }
 
   async #serve(payload: unknown): Promise<string> {
@@ -191,7 +201,7 @@ export class Migrations {
     );
   }
 
-  async #answer(method: Method, request: Buffer, operator: string): Promise<Uint8Array> {
+  async #answer(method: ForwardedMethod, request: Buffer, operator: string): Promise<Uint8Array> {
     const node = this.#node;
     switch (method) {
       case 'listGuests':
@@ -225,7 +235,8 @@ export class Migrations {
         return this.#trackMigration(`${migrationId} cutover`, followCutover(node, migrationId));
       }
       case 'follow': {
-        const event = this.#followed.get(request.toString()) ?? agentRestartedError(node.id);
+        const event =
+          this.#latestEventsByKey.get(request.toString()) ?? agentRestartedError(node.id);
         if (event instanceof Error) throw event;
         return adminMethods.migrate.responseSerialize(event);
       }
@@ -234,19 +245,20 @@ export class Migrations {
 
   /** Keeps the latest event of the migration for `follow`, and returns its key. */
   #trackMigration(key: string, { progress$, done }: FollowedMigration): Buffer {
-    const [oldest = ''] = this.#followed.keys();
-    if (this.#followed.size >= FOLLOWED_MAX) this.#followed.delete(oldest);
-    this.#followed.set(key, {});
-    const recordEvent = (event: Event | Error): void => {
-      if (this.#followed.has(key)) this.#followed.set(key, event);
+    const [oldestKey = ''] = this.#latestEventsByKey.keys();
+    if (this.#latestEventsByKey.size >= FOLLOWED_MIGRATIONS_MAX)
+      this.#latestEventsByKey.delete(oldestKey);
+    this.#latestEventsByKey.set(key, {});
+    const recordEvent = (event: MigrationEvent | Error): void => {
+      if (this.#latestEventsByKey.has(key)) this.#latestEventsByKey.set(key, event);
     };
-    const following = progress$.subscribe({
+    const subscription = progress$.subscribe({
       next: (progress) => recordEvent({ progress: progressToWire(progress) }),
       // `done` has the same error.
       error: () => {},
     });
     done
-      .finally(() => following.unsubscribe())
+      .finally(() => subscription.unsubscribe())
       .then((receipt) => recordEvent({ receipt }), recordEvent);
     return Buffer.from(key);
   }

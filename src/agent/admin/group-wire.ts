@@ -7,7 +7,7 @@ import { recordFromWire, recordToWire } from '../../actors/sync/record-wire.ts';
 import type { GroupChange, GroupMember, GroupView } from '../../api.ts';
 import type { GroupConsensus } from '../../ports/group/group.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { emptyAsNull, narrowed, omitEmpty, type Sendable } from './messages.ts';
+import { emptyAsNull, narrowToUnions, omitEmpty, type Sendable } from './messages.ts';
 
 export function membersToWire(members: readonly GroupMember[]): Sendable<admin.GroupMembers> {
   return {
@@ -22,7 +22,7 @@ export function membersFromWire({ members }: admin.GroupMembers): readonly Group
 function memberFromWire({ record, ...wire }: admin.GroupMember): GroupMember {
   const { vote, health } = wire;
   const member = omitEmpty(wire, 'isDrained', 'isWitness', 'shutdownWaitMs', 'isOlder');
-  return narrowed({
+  return narrowToUnions({
     ...emptyAsNull(member, 'address'),
     vote: vote === 'yes' || vote === 'joining' ? vote : 'no',
     health: health === 'dead' || health === 'suspect' ? health : 'alive',

@@ -6,17 +6,17 @@ import type { AdminRpcs, admin } from '#wire';
 import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../../api.ts';
 import { libvirtGuest } from '../../hypervisors/libvirt-guest.ts';
 import type { Credentials } from '../../identity/credentials.ts';
-import { bestTracking } from '../../native.ts';
+import { bestTrackingBackend } from '../../native.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { healthOf } from '../health.ts';
-import { clusterVms, collectReports } from '../inventory.ts';
+import { clusterVms, collectHostReports } from '../inventory.ts';
 import { type RequestLog, requestLog } from '../log/requests.ts';
 import { answerRollout } from '../rollout/wire.ts';
 import { answerBackup, answerRestore } from './backup.ts';
 import { toGrpcFailure } from './error.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
-import { Migrations } from './forwarding.ts';
+import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
 import type { Sendable } from './messages.ts';
 import type { MethodName, Request, Response } from './methods.ts';
@@ -32,7 +32,7 @@ export interface HandlerOptions extends RecoveryService {
   readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
   /** Returns a web UI login link for this operator. Undefined if the agent serves no web UI. */
   readonly openPage?: (operator: string, isRevoked: () => boolean) => string;
-  readonly migrations?: Migrations;
+  readonly migrations?: MigrationForwarder;
   readonly logger?: Logger;
 }
 
@@ -56,11 +56,11 @@ type Handlers = {
 
 export function adminHandlers(options: HandlerOptions): Handlers {
   const { node } = options;
-  const migrations = options.migrations ?? new Migrations(node);
+  const migrations = options.migrations ?? new MigrationForwarder(node);
   const startedMs = performance.now();
   const proposePlan: Handlers['proposePlan'] = (goal) => node.placement.propose(goalFromWire(goal));
   const migrate: Handlers['migrate'] = (call, operator) =>
-    stream(
+    streamMigration(
       call,
       () => migrations.migrate(call.request, operator),
       requestLog(options.logger, 'migrate', call.request),
@@ -69,7 +69,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     migrate,
     migrateHeld: migrate,
     cutover: (call, operator) =>
-      stream(call, () => migrations.cutover(call.request.migrationId, operator)),
+      streamMigration(call, () => migrations.cutover(call.request.migrationId, operator)),
     backup: (call) => answerBackup(node.recovery, call),
     restore: (call) => answerRestore(node.recovery, call),
     status: () =>
@@ -82,7 +82,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
         group: node.group(),
         owners: node.owners(),
         contentCache: node.contentCache(),
-        dirtyTracking: bestTracking(),
+        dirtyTracking: bestTrackingBackend(),
         warnings: node.warnings(),
         health: healthOf(node),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
@@ -121,7 +121,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     changeGroup: async (request) => membersToWire(await node.changeGroup(changeFromWire(request))),
     startGuest: async (request) => {
       const handle = options.makeGuest(request.kind, request.name, request.optionsJson);
-      return guestOf(node, await node.adopt(handle));
+      return guestStatusOf(node, await node.adopt(handle));
     },
     releaseGuest: async (request) => {
       await node.release(request.guest);
@@ -146,7 +146,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     listClusterVms: async () => {
       // In a large cluster, asking for the migrations opens the links that are closed when idle.
       if (node.peers().length + 1 < node.groupMembers().length) await node.placement.moves();
-      const reports = await collectReports(node, (host) => migrations.guestsOf(host));
+      const reports = await collectHostReports(node, (host) => migrations.guestsOf(host));
       return { json: JSON.stringify(clusterVms(node, reports)) };
     },
     setDrained: async ({ host, isDrained }) => {
@@ -162,11 +162,11 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       unmanaged: await node.domains.local('unmanaged'),
     }),
     adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
-      const changes = {
+      const domainOptions = {
         ...(sharedDisks.length > 0 && { sharedDisks }),
         ...((autostart || noAutostart) && { autostart }),
       };
-      await node.adopt(libvirtGuest({ name, disksAreCurrent, ...changes }));
+      await node.adopt(libvirtGuest({ name, disksAreCurrent, ...domainOptions }));
       const objection = node.domains.objectionTo(name);
       if (objection === null) return {};
       return {
@@ -201,14 +201,14 @@ export function adminHandlers(options: HandlerOptions): Handlers {
   };
 }
 
-function guestOf(node: DwcpNode, name: string): GuestStatus {
+function guestStatusOf(node: DwcpNode, name: string): GuestStatus {
   const guest = node.guests().find((each) => each.name === name);
   assert(guest !== undefined, `the adopted guest ${name} is listed`);
   return guest;
 }
 
 /** Streams a migration's progress and result. If the client disconnects, the migration continues. */
-async function stream(
+async function streamMigration(
   call: ServerWritableStream<object, Sendable<admin.MigrateEvent>>,
   begin: () => FollowedMigration | Promise<FollowedMigration>,
   log: RequestLog | null = null,

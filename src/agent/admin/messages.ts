@@ -21,23 +21,23 @@ export function encode(type: MessageClass, message: object): Buffer {
 }
 
 export function decode(type: MessageClass, bytes: Uint8Array): object {
-  return plain(type.decode(bytes)) as object;
+  return toPlainObject(type.decode(bytes)) as object;
 }
 
 /** Stands in for an absent message of this class: every field has its default. */
-export function blank<T>(type: MessageClass): T {
+export function defaultMessage<T>(type: MessageClass): T {
   return decode(type, new Uint8Array()) as T;
 }
 
 /** The generated classes keep each field's default on their prototype, where a spread misses it. */
-function plain(value: unknown): unknown {
+function toPlainObject(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value;
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map(toPlainObject);
   const defaults = Object.getPrototypeOf(value);
   const isMap = defaults === Object.prototype;
   const fields = value as Record<string, unknown>;
   return Object.fromEntries(
-    Object.keys(isMap ? value : defaults).map((name) => [name, plain(fields[name])]),
+    Object.keys(isMap ? value : defaults).map((name) => [name, toPlainObject(fields[name])]),
   );
 }
 
@@ -50,8 +50,8 @@ export function emptyAsNull<T extends object, K extends keyof T>(
   message: T,
   ...names: readonly K[]
 ): Omit<T, K> & { [N in K]: T[N] | null } {
-  const empty = names.filter((name) => isEmpty(message[name]));
-  return { ...message, ...Object.fromEntries(empty.map((name) => [name, null])) };
+  const emptyFields = names.filter((name) => isEmpty(message[name]));
+  return { ...message, ...Object.fromEntries(emptyFields.map((name) => [name, null])) };
 }
 
 /** For fields that are optional in the node's type: drops null, false, 0, '' and []. */
@@ -74,6 +74,6 @@ type Widened<T> = T extends string
  * Takes the agent's strings, such as a state, for members of the unions in `T`. They are not checked,
  * because a newer agent may know more of them. Unlike a cast, it still demands every field of `T`.
  */
-export function narrowed<T>(message: NoInfer<Widened<T>>): T {
+export function narrowToUnions<T>(message: NoInfer<Widened<T>>): T {
   return message as T;
 }

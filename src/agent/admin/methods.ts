@@ -8,7 +8,7 @@ export type Request<M extends MethodName> = AdminRpcs[M]['request'];
 export type Response<M extends MethodName> = AdminRpcs[M]['response'];
 
 /** The methods that stream in neither direction. */
-export type UnaryName = {
+export type UnaryMethodName = {
   [M in MethodName]: AdminRpcs[M] extends { requestStream: false; responseStream: false }
     ? M
     : never;

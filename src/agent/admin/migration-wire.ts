@@ -8,8 +8,14 @@ import type {
   MoveCheck,
   Problem,
 } from '../../api.ts';
-import { verdictOf } from '../../protocols/migration/verdict.ts';
-import { blank, emptyAsNull, narrowed, omitEmpty, type Sendable } from './messages.ts';
+import { equalityVerdictOf } from '../../protocols/migration/verdict.ts';
+import {
+  defaultMessage,
+  emptyAsNull,
+  narrowToUnions,
+  omitEmpty,
+  type Sendable,
+} from './messages.ts';
 
 export function migrateRequestToWire(
   guest: string,
@@ -43,7 +49,7 @@ export function progressToWire({ etaMs, ...rest }: MigrationProgress): Sendable<
 
 export function progressFromWire(wire: admin.Progress): MigrationProgress {
   const { eta, reason, maxBandwidth, hold, ...counters } = wire;
-  return narrowed({
+  return narrowToUnions({
     ...counters,
     etaMs: eta && { low: eta.lowMs, high: eta.highMs },
     reason,
@@ -53,7 +59,7 @@ export function progressFromWire(wire: admin.Progress): MigrationProgress {
 }
 
 export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
-  return narrowed({
+  return narrowToUnions({
     ...emptyAsNull(
       wire,
       'transport',
@@ -64,7 +70,7 @@ export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
     ),
     // For older agents, `verified: false` can also mean that the memory comparison was interrupted,
     // so the verdict also uses the number of differing pages. They always compare by CRC32C.
-    verified: verdictOf(wire.differentPages, wire.verified === true),
+    verified: equalityVerdictOf(wire.differentPages, wire.verified === true),
     comparison: wire.comparedPages ? (wire.comparison === 'keyed' ? 'keyed' : 'crc32c') : null,
   });
 }
@@ -77,7 +83,7 @@ export function migrationToWire(migration: MigrationStatus): Sendable<admin.Migr
 export function migrationFromWire(wire: admin.Migration): MigrationStatus {
   const { guest, from, to, errorCode: code, errorMessage: message, errorHint: hint } = wire;
   return {
-    ...progressFromWire(wire.progress ?? blank(dwcp.AdminProgress)),
+    ...progressFromWire(wire.progress ?? defaultMessage(dwcp.AdminProgress)),
     guest,
     from,
     to,

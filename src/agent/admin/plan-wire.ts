@@ -13,13 +13,19 @@ import type {
 } from '../../ports/placement.ts';
 import type { VmSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { blank, emptyAsNull, narrowed, omitEmpty, type Sendable } from './messages.ts';
+import {
+  defaultMessage,
+  emptyAsNull,
+  narrowToUnions,
+  omitEmpty,
+  type Sendable,
+} from './messages.ts';
 import { problemFromWire } from './migration-wire.ts';
 
 /** Does not validate the goal; the node does. */
 export function goalFromWire({ type, subject, ...options }: admin.PlanGoal): PlanGoal {
-  const given = Object.entries(options).filter(([, value]) => value);
-  return narrowed({ type, subject, ...Object.fromEntries(given) });
+  const setOptions = Object.entries(options).filter(([, value]) => value);
+  return narrowToUnions({ type, subject, ...Object.fromEntries(setOptions) });
 }
 
 export function migrationsFromWire({ moves: migrations, silent }: admin.Moves): GroupMoves {
@@ -28,15 +34,15 @@ export function migrationsFromWire({ moves: migrations, silent }: admin.Moves): 
 
 /** An empty string gives null, which removes the VM's rules. The node validates the rules. */
 export function rulesFromWire(json: string): VmRules | null {
-  return parsed(json, 'rules');
+  return parseJsonOrNull(json, 'rules');
 }
 
 /** Null removes the VM's definition. The node validates the definition. */
 export function specFromWire(json: string): VmSpec | null {
-  return parsed(json, 'definition');
+  return parseJsonOrNull(json, 'definition');
 }
 
-function parsed<T>(json: string, what: string): T | null {
+function parseJsonOrNull<T>(json: string, what: string): T | null {
   if (json === '') return null;
   try {
     return JSON.parse(json) as T;
@@ -68,16 +74,16 @@ export function verdictFromWire(wire: admin.Verdict): HostVerdict {
 }
 
 export function planFromWire(wire: admin.Plan): Plan {
-  return narrowed({
+  return narrowToUnions({
     ...omitEmpty(emptyAsNull(wire, 'operator'), 'isOptimal', 'isHolding', 'isCutOver'),
-    goal: goalFromWire(wire.goal ?? blank(dwcp.AdminPlanGoal)),
+    goal: goalFromWire(wire.goal ?? defaultMessage(dwcp.AdminPlanGoal)),
     moves: wire.moves.map(plannedMigrationFromWire),
     stays: wire.stays.map((stay) => ({ ...stay, refusals: stay.refusals.map(refusalFromWire) })),
   });
 }
 
 function plannedMigrationFromWire({ hold, ...wire }: admin.PlannedMove): PlannedMove {
-  return narrowed({
+  return narrowToUnions({
     ...omitEmpty(wire, 'estimate', 'warnings', 'retries'),
     problem: problemFromWire(wire.problem),
     ...(hold && { hold: { downtimeMs: hold.downtimeMs } }),
@@ -85,5 +91,5 @@ function plannedMigrationFromWire({ hold, ...wire }: admin.PlannedMove): Planned
 }
 
 function refusalFromWire(wire: admin.HostRefusal): HostRefusal {
-  return narrowed(omitEmpty(wire, 'name'));
+  return narrowToUnions(omitEmpty(wire, 'name'));
 }

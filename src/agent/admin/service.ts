@@ -19,7 +19,7 @@ import { requestLog } from '../log/requests.ts';
 import { toGrpcFailure } from './error.ts';
 import { adminHandlers, type Handler, type HandlerOptions } from './handlers.ts';
 import { adminMethods, type MethodName } from './methods.ts';
-import { AdminTls } from './tls.ts';
+import { AdminServerCredentials } from './tls.ts';
 
 /**
  * The command of an older release sends a backup as one request. And an oversized VM definition so
@@ -41,10 +41,10 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   const server = new Server({ 'grpc.max_receive_message_length': REQUEST_BYTES_MAX });
   addHandlers(server, options);
   const { listen } = options;
-  const credentials = new AdminTls(options.credentials);
+  const credentials = new AdminServerCredentials(options.credentials);
   const port = await new Promise<number>((resolve, reject) => {
-    server.bindAsync(formatAddress(listen), credentials, (error, bound) => {
-      if (error === null) return resolve(bound);
+    server.bindAsync(formatAddress(listen), credentials, (error, boundPort) => {
+      if (error === null) return resolve(boundPort);
       server.forceShutdown();
       reject(listenError(listen, error));
     });
@@ -60,15 +60,15 @@ function listenError(listen: HostPort, cause: Error): DwcpError {
   );
 }
 
-type Call = ServerUnaryCall<object, object>;
+type UnaryCall = ServerUnaryCall<object, object>;
 
 /** Every call is authorized here, so no handler can forget it. */
 function addHandlers(server: Server, options: AdminServiceOptions): void {
   const handlers = adminHandlers(options);
-  const guarded: UntypedServiceImplementation = {};
+  const authorizedHandlers: UntypedServiceImplementation = {};
   for (const [name, { requestStream, responseStream }] of Object.entries(adminMethods)) {
     const handle = handlers[name as MethodName] as Handler<object, unknown>;
-    guarded[name] = async (call: Call, reply: sendUnaryData<unknown>) => {
+    authorizedHandlers[name] = async (call: UnaryCall, reply: sendUnaryData<unknown>) => {
       const log = requestLog(options.logger, name, requestStream ? {} : call.request);
       try {
         const certificate = certificateOf(call);
@@ -86,10 +86,10 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
       }
     };
   }
-  server.addService(adminMethods, guarded);
+  server.addService(adminMethods, authorizedHandlers);
 }
 
-function certificateOf(call: Call): X509Certificate {
+function certificateOf(call: UnaryCall): X509Certificate {
   const certificate = call.getAuthContext().sslPeerCertificate;
   assert(certificate?.raw !== undefined, 'the TLS layer demanded a client certificate');
   return new X509Certificate(certificate.raw);

@@ -14,7 +14,13 @@ import type { DirtyTrackingBackend } from '../../ports/memory.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
 import type { Health } from '../health.ts';
 import { groupFromWire } from './group-wire.ts';
-import { blank, emptyAsNull, narrowed, omitEmpty, type Sendable } from './messages.ts';
+import {
+  defaultMessage,
+  emptyAsNull,
+  narrowToUnions,
+  omitEmpty,
+  type Sendable,
+} from './messages.ts';
 import { migrationFromWire, migrationToWire, problemFromWire } from './migration-wire.ts';
 
 /** The response of the `Status` call. */
@@ -50,28 +56,28 @@ export function statusFromWire(wire: admin.Status): AgentStatus {
     ...omitEmpty(wire, 'health'),
     guests: wire.guests.map(guestFromWire),
     peers: wire.peers.map(peerFromWire),
-    group: groupFromWire(wire.group ?? blank(dwcp.AdminGroup)),
+    group: groupFromWire(wire.group ?? defaultMessage(dwcp.AdminGroup)),
     owners: wire.owners.map((owner) => emptyAsNull(owner, 'movingTo')),
-    dirtyTracking: narrowed(wire.dirtyTracking || 'rehash'),
+    dirtyTracking: narrowToUnions(wire.dirtyTracking || 'rehash'),
     heldMigrations: wire.heldMigrations.map(migrationFromWire),
   };
 }
 
 export function guestFromWire(wire: admin.Guest): GuestStatus {
   const guest = emptyAsNull(wire, 'pageBytes', 'migrationId', 'memory', 'memoryReason');
-  return narrowed({
+  return narrowToUnions({
     ...omitEmpty(guest, 'isDomain'),
     kind: wire.kind === 'qemu' ? 'qemu' : 'memory',
   });
 }
 
 function peerFromWire(wire: admin.Peer): PeerStatus {
-  return narrowed({
+  return narrowToUnions({
     ...emptyAsNull(wire, 'encryption', 'transport', 'transportFallback', 'congestionControl'),
     mode: modeFromWire(wire.mode),
     modePolicy: LINK_MODES.find((mode) => mode === wire.modePolicy) ?? 'auto',
     modeChange: wire.modeChange && modeChangeFromWire(wire.modeChange),
-    rdma: rdmaFromWire(wire.rdma ?? blank(dwcp.AdminRdma), wire.transportFallback),
+    rdma: rdmaFromWire(wire.rdma ?? defaultMessage(dwcp.AdminRdma), wire.transportFallback),
     problem: problemFromWire(wire.problem),
   });
 }
@@ -79,8 +85,8 @@ function peerFromWire(wire: admin.Peer): PeerStatus {
 /** The message lacks `fallback`, which JSON output has after `fallbacks`. */
 function rdmaFromWire(wire: admin.Rdma, fallback: string): BulkRdmaCounters {
   const fields = Object.entries(wire);
-  const before = fields.slice(0, Object.keys(wire).indexOf('fallbacks') + 1);
-  return { ...Object.fromEntries(before), fallback, ...wire };
+  const leadingFields = fields.slice(0, Object.keys(wire).indexOf('fallbacks') + 1);
+  return { ...Object.fromEntries(leadingFields), fallback, ...wire };
 }
 
 function modeFromWire(text: string): LinkMode {
@@ -89,5 +95,5 @@ function modeFromWire(text: string): LinkMode {
 
 function modeChangeFromWire(wire: admin.ModeChange): LinkModeChange {
   const [from, to] = [modeFromWire(wire.from), modeFromWire(wire.to)];
-  return narrowed({ ...emptyAsNull(wire, 'problem'), from, to });
+  return narrowToUnions({ ...emptyAsNull(wire, 'problem'), from, to });
 }

@@ -7,10 +7,12 @@ import type { Credentials } from '../../identity/credentials.ts';
 import { nodeIdOf } from '../../identity/node-id.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-export class AdminTls extends ServerCredentials {
+export class AdminServerCredentials extends ServerCredentials {
   constructor(credentials: Credentials) {
-    super({ requestCert: true, rejectUnauthorized: true }, contextOf(credentials));
-    credentials.onChange(() => this.updateSecureContextOptions(contextOf(credentials)));
+    super({ requestCert: true, rejectUnauthorized: true }, secureContextOptionsOf(credentials));
+    credentials.onChange(() =>
+      this.updateSecureContextOptions(secureContextOptionsOf(credentials)),
+    );
   }
 
   override _equals(other: ServerCredentials): boolean {
@@ -19,7 +21,7 @@ export class AdminTls extends ServerCredentials {
 }
 
 /** Without the CRL: each call is checked against it, so that a refusal can say why. */
-function contextOf({ identity }: Credentials): SecureContextOptions {
+function secureContextOptionsOf({ identity }: Credentials): SecureContextOptions {
   return {
     ca: identity.authorityPem,
     cert: identity.certificatePem,

@@ -4,17 +4,19 @@ import type { Agent, StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { AgentDependencies } from '../agent.ts';
 import { loadAgentConfig } from '../config.ts';
-import { configFileOf } from '../config-file.ts';
+import { requireConfigFile } from '../config-file.ts';
 import type { LogFormat } from '../config-schema.ts';
-import { type GuestMakers, makeGuest } from '../guest-options.ts';
+import { type GuestFactories, makeGuest } from '../guest-options.ts';
 import { logDestination } from '../log/destination.ts';
 import { ManagedProcess } from './managed-process.ts';
 import { acceptAgentOptions } from './options.ts';
 import { RestartingAgent } from './restarting-agent.ts';
 
 /** What differs between the library and the command. */
-export interface Launcher {
-  readonly load: () => Promise<GuestMakers['library'] & Pick<AgentDependencies, 'startNode'>>;
+export interface LaunchHooks {
+  readonly loadLibrary: () => Promise<
+    GuestFactories['library'] & Pick<AgentDependencies, 'startNode'>
+  >;
   /** Overrides `log.format`. */
   readonly logFormat?: LogFormat | undefined;
   /** Called at each start, before systemd hears of it. */
@@ -25,34 +27,34 @@ export interface Launcher {
 
 export async function launchAgent(
   rawOptions: StartAgentOptions,
-  launcher: Launcher,
+  hooks: LaunchHooks,
 ): Promise<Agent> {
-  const managed = rawOptions?.manageProcess === true ? new ManagedProcess() : null;
+  const managedProcess = rawOptions?.manageProcess === true ? new ManagedProcess() : null;
   try {
-    return await launch(acceptAgentOptions(rawOptions), launcher, managed);
+    return await launch(acceptAgentOptions(rawOptions), hooks, managedProcess);
   } catch (error) {
-    managed?.exitUnderSystemd(error);
+    managedProcess?.exitUnderSystemd(error);
     throw error;
   }
 }
 
 async function launch(
   options: StartAgentOptions,
-  launcher: Launcher,
-  managed: ManagedProcess | null,
+  hooks: LaunchHooks,
+  managedProcess: ManagedProcess | null,
 ): Promise<Agent> {
   const { actors, onStart, onFatal } = options;
-  const config = loadAgentConfig(configFileOf(options.config));
+  const config = loadAgentConfig(requireConfigFile(options.config));
   const logger: Logger =
     options.logger ??
     pino(
       { level: config.log.level, base: { node: config.id } },
-      logDestination(launcher.logFormat ?? config.log.format),
+      logDestination(hooks.logFormat ?? config.log.format),
     );
-  const library = await launcher.load();
+  const library = await hooks.loadLibrary();
   const agent: RestartingAgent = await RestartingAgent.start(config, {
-    startNode: (own) =>
-      library.startNode({ ...own, ...(actors && { actors }), ...(onFatal && { onFatal }) }),
+    startNode: (nodeOptions) =>
+      library.startNode({ ...nodeOptions, ...(actors && { actors }), ...(onFatal && { onFatal }) }),
     makeGuest: (kind, name, json) => makeGuest({ library, qemu: config.qemu }, kind, name, json),
     logger,
     onStart,
@@ -62,23 +64,23 @@ async function launch(
       const ports = { controlPort, bulkPort, adminPort, metricsPort };
       const text = `${config.id} is ready: control ${controlPort}, bulk ${bulkPort}, admin ${adminPort}, metrics ${metricsPort}`;
       // Whoever hears that the agent is ready may signal it at once.
-      managed?.handleSignals(() => agent, logger);
+      managedProcess?.handleSignals(() => agent, logger);
       logger.info(ports, 'the agent listens');
-      launcher.onReady?.({ node: config.id, ...ports }, text);
-      managed?.ready(text);
+      hooks.onReady?.({ node: config.id, ...ports }, text);
+      managedProcess?.ready(text);
     },
   });
-  const report = (error: DwcpError): void => {
-    managed?.exitUnderSystemd(error);
-    if (launcher.onHalt !== undefined) return launcher.onHalt(error);
+  const reportHalt = (error: DwcpError): void => {
+    managedProcess?.exitUnderSystemd(error);
+    if (hooks.onHalt !== undefined) return hooks.onHalt(error);
     logger.error({ err: error }, 'the agent has halted; VMs keep running');
-    if (managed !== null) process.exit(1);
+    if (managedProcess !== null) process.exit(1);
   };
   const halted = new Promise<DwcpError>((resolve) => {
     void agent.ended.then((error) => {
-      managed?.releaseSignals();
+      managedProcess?.releaseSignals();
       if (error === null) return;
-      report(error);
+      reportHalt(error);
       resolve(error);
     });
   });

@@ -12,11 +12,11 @@ interface SignalTarget {
 
 export class ManagedProcess {
   readonly #systemd = ServiceManager.take();
-  #release: (() => void) | null = null;
+  #removeSignalHandlers: (() => void) | null = null;
 
   /** Only the first call counts. The same signal to stop, sent again, ends the process at once. */
   handleSignals(agent: () => SignalTarget, logger: Logger): void {
-    if (this.#release !== null) return;
+    if (this.#removeSignalHandlers !== null) return;
     const reload = (): void => reloadIdentity(agent(), logger);
     const stop = (signal: NodeJS.Signals): void => {
       logger.info({ signal }, 'stopping; VMs keep running');
@@ -25,13 +25,13 @@ export class ManagedProcess {
       void agent().ended.then((haltError) => haltError === null && process.exit(0));
     };
     process.on('SIGHUP', reload).once('SIGINT', stop).once('SIGTERM', stop);
-    this.#release = () => {
+    this.#removeSignalHandlers = () => {
       process.off('SIGHUP', reload).off('SIGINT', stop).off('SIGTERM', stop);
     };
   }
 
   releaseSignals(): void {
-    this.#release?.();
+    this.#removeSignalHandlers?.();
   }
 
   ready(status: string): void {

@@ -12,7 +12,7 @@ import {
   validateInput,
 } from '../../util/input/validator.ts';
 
-const logger: Validator<unknown> = {
+const loggerValidator: Validator<unknown> = {
   allowed: 'a pino logger',
   read: (value) => {
     const { info, warn, error } = Object(value);
@@ -20,18 +20,18 @@ const logger: Validator<unknown> = {
   },
 };
 
-const VALIDATORS: Readonly<Record<keyof StartAgentOptions, Validator<unknown>>> = {
+const OPTION_VALIDATORS: Readonly<Record<keyof StartAgentOptions, Validator<unknown>>> = {
   config: path,
   actors: list,
   onStart: callable,
   manageProcess: flag,
-  logger,
+  logger: loggerValidator,
   onFatal: callable,
 };
 
 /** Refuses an unknown option too, because ignoring it could start the agent from the wrong file. */
 export function acceptAgentOptions(rawOptions: unknown): StartAgentOptions {
-  const validators = new Map(Object.entries(VALIDATORS));
+  const validators = new Map(Object.entries(OPTION_VALIDATORS));
   const accepted: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(
     validateInput(record, 'the options of startAgent', rawOptions),

@@ -1,25 +1,25 @@
 /** The embedder's code on one of an agent's successive nodes. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
-import { handlerFailed } from '../../actors/embedder/guarded.ts';
-import { guardedController } from '../../actors/embedder/guarded-signal.ts';
+import { handlerFailedError } from '../../actors/embedder/guarded.ts';
+import { guardedAbortController } from '../../actors/embedder/guarded-signal.ts';
 import { holdAdmissions } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpNode } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 /** Bounded, because an `onStart` that ignores its signal may never return. */
-const CLEAN_UP_MS = 5_000;
+const CLEAN_UP_TIMEOUT_MS = 5_000;
 
-export class ProgramRun {
+export class EmbedderRun {
   readonly #node: DwcpNode;
-  readonly #stopping: AbortController;
+  readonly #stopController: AbortController;
   /** Null without `onStart`. Never rejects. */
   readonly #onStartResult: Promise<unknown> | null = null;
-  #isWatched = false;
+  #hasWrappedMethods = false;
   /** Whether a registration now counts as one that a new node would lack. */
-  #isLent = false;
-  #registration: string | null = null;
+  #isTrackingRegistrations = false;
+  #unrepeatableCall: string | null = null;
 
   constructor(
     node: DwcpNode,
@@ -28,18 +28,18 @@ export class ProgramRun {
     logger: Logger,
   ) {
     this.#node = node;
-    this.#stopping = guardedController((err) =>
+    this.#stopController = guardedAbortController((err) =>
       logger.error({ err }, "an abort listener of onStart's signal threw"),
     );
     if (onStart === undefined) return;
-    const { signal } = this.#stopping;
+    const { signal } = this.#stopController;
     const run = async (): Promise<unknown> => onStart(node, { signal });
     this.#onStartResult = run().catch(async (cause) => {
       // A node that the program stops rejects its calls before the agent hears of the stop.
       const isClosed = cause instanceof DwcpError && cause.code === 'ERR_DWCP_CLOSED';
       if (isClosed && !cause.isRetryable)
-        await sleep(CLEAN_UP_MS, null, { signal }).catch(() => {});
-      if (!signal.aborted) onFailure(handlerFailed('onStart', cause));
+        await sleep(CLEAN_UP_TIMEOUT_MS, null, { signal }).catch(() => {});
+      if (!signal.aborted) onFailure(handlerFailedError('onStart', cause));
     });
   }
 
@@ -50,14 +50,14 @@ export class ProgramRun {
    */
   lendNode(): DwcpNode {
     const node = this.#node;
-    this.#isLent = true;
+    this.#isTrackingRegistrations = true;
     if (this.#onStartResult !== null) {
       queueMicrotask(() => {
-        this.#isLent = false;
+        this.#isTrackingRegistrations = false;
       });
     }
-    if (this.#isWatched) return node;
-    this.#isWatched = true;
+    if (this.#hasWrappedMethods) return node;
+    this.#hasWrappedMethods = true;
     this.#watch(node, 'eachVm');
     this.#watch(node, 'elect');
     this.#watch(node.streams, 'accept');
@@ -66,29 +66,29 @@ export class ProgramRun {
 
   /** Throws if a new node would run without some of the embedder's code. */
   refuseRestart(): void {
-    if (this.#registration === null) return;
-    const what = `the program must restart: a new node would lack its call of ${this.#registration}()`;
+    if (this.#unrepeatableCall === null) return;
+    const what = `the program must restart: a new node would lack its call of ${this.#unrepeatableCall}()`;
     throw new DwcpError('ERR_DWCP_CLOSED', what, {
       hint: 'Start it again; its VMs keep running. To restart within the process, make that call in the option onStart of startAgent.',
     });
   }
 
   async end(): Promise<void> {
-    const returned = this.#onStartResult;
-    if (returned === null) return;
+    const onStartResult = this.#onStartResult;
+    if (onStartResult === null) return;
     // The signal may end an `eachVm` while the node still runs.
     holdAdmissions(this.#node);
-    this.#stopping.abort();
+    this.#stopController.abort();
     await new Promise((resolve) => {
-      const timer = setTimeout(resolve, CLEAN_UP_MS);
-      void returned.then(resolve).then(() => clearTimeout(timer));
+      const timer = setTimeout(resolve, CLEAN_UP_TIMEOUT_MS);
+      void onStartResult.then(resolve).then(() => clearTimeout(timer));
     });
   }
 
   #watch<T extends object>(owner: T, name: keyof T & string): void {
     const method = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
     Reflect.set(owner, name, (...args: unknown[]): unknown => {
-      if (this.#isLent) this.#registration ??= name;
+      if (this.#isTrackingRegistrations) this.#unrepeatableCall ??= name;
       return method.apply(owner, args);
     });
   }

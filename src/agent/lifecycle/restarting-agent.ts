@@ -8,7 +8,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { prepareRejoin } from '../admin/recovery.ts';
 import { type AgentDependencies, type RunningAgent, runAgent } from '../agent.ts';
 import type { AgentConfig } from '../config.ts';
-import { ProgramRun } from './program-run.ts';
+import { EmbedderRun } from './program-run.ts';
 
 export interface RestartingDependencies extends Omit<AgentDependencies, 'rejoin'> {
   readonly onStart: StartAgentOptions['onStart'];
@@ -16,18 +16,18 @@ export interface RestartingDependencies extends Omit<AgentDependencies, 'rejoin'
   readonly onReady: (agent: RunningAgent) => void;
 }
 
-type RunEnd = 'stop' | 'rejoin' | DwcpError;
+type StopReason = 'stop' | 'rejoin' | DwcpError;
 
 /** Lets the answer to `dwcp host rejoin` leave before the agent stops. */
-const ANSWER_MS = 100;
+const REJOIN_REPLY_GRACE_MS = 100;
 
 /** One node, with its servers and the embedder's code. */
-interface Run {
+interface AgentRun {
   readonly running: RunningAgent;
-  readonly program: ProgramRun;
+  readonly embedderRun: EmbedderRun;
   /** Resolves with the first reason to stop. */
-  readonly ending: Promise<RunEnd>;
-  readonly end: (why: RunEnd) => void;
+  readonly stopRequested: Promise<StopReason>;
+  readonly requestStop: (why: StopReason) => void;
 }
 
 export class RestartingAgent {
@@ -35,7 +35,7 @@ export class RestartingAgent {
   readonly ended: Promise<DwcpError | null>;
   readonly #config: AgentConfig;
   readonly #dependencies: RestartingDependencies;
-  #run: Run;
+  #currentRun: AgentRun;
   #isStopping = false;
 
   static async start(
@@ -45,49 +45,56 @@ export class RestartingAgent {
     return new RestartingAgent(config, dependencies, await startRun(config, dependencies));
   }
 
-  private constructor(config: AgentConfig, dependencies: RestartingDependencies, first: Run) {
+  private constructor(
+    config: AgentConfig,
+    dependencies: RestartingDependencies,
+    firstRun: AgentRun,
+  ) {
     this.#config = config;
     this.#dependencies = dependencies;
-    this.#run = first;
+    this.#currentRun = firstRun;
     this.ended = this.#runUntilStopped().catch(asDwcpError);
   }
 
   /** The current node, for the embedder. */
   lendNode(): DwcpNode {
-    return this.#run.program.lendNode();
+    return this.#currentRun.embedderRun.lendNode();
   }
 
   reloadIdentity(): void {
-    this.#run.running.node.reloadIdentity();
+    this.#currentRun.running.node.reloadIdentity();
   }
 
   async stop(): Promise<void> {
     this.#isStopping = true;
-    this.#run.end('stop');
+    this.#currentRun.requestStop('stop');
     await this.ended;
   }
 
   async #runUntilStopped(): Promise<DwcpError | null> {
     for (;;) {
-      const { running, program, ending } = this.#run;
-      const end = await ending;
-      await Promise.all([program.end(), running.stop()]);
+      const { running, embedderRun, stopRequested } = this.#currentRun;
+      const end = await stopRequested;
+      await Promise.all([embedderRun.end(), running.stop()]);
       if (end === 'stop') return null;
       if (end === 'rejoin') await prepareRejoin(this.#config.dataDir);
       else if (end instanceof RestartNeeded) this.#dependencies.logger.warn(end.message);
       else return end;
       if (this.#isStopping) return null;
-      program.refuseRestart();
-      this.#run = await startRun(this.#config, this.#dependencies);
-      if (this.#isStopping) this.#run.end('stop');
+      embedderRun.refuseRestart();
+      this.#currentRun = await startRun(this.#config, this.#dependencies);
+      if (this.#isStopping) this.#currentRun.requestStop('stop');
     }
   }
 }
 
-async function startRun(config: AgentConfig, dependencies: RestartingDependencies): Promise<Run> {
+async function startRun(
+  config: AgentConfig,
+  dependencies: RestartingDependencies,
+): Promise<AgentRun> {
   let isEnding = false;
-  let end = (_why: RunEnd): void => {};
-  const ending = new Promise<RunEnd>((resolve) => {
+  let end = (_why: StopReason): void => {};
+  const stopRequested = new Promise<StopReason>((resolve) => {
     end = (why) => {
       isEnding = true;
       resolve(why);
@@ -96,7 +103,7 @@ async function startRun(config: AgentConfig, dependencies: RestartingDependencie
   let admitVms = (): void => {};
   const running = await runAgent(config, {
     ...dependencies,
-    rejoin: () => void sleep(ANSWER_MS).then(() => end('rejoin')),
+    rejoin: () => void sleep(REJOIN_REPLY_GRACE_MS).then(() => end('rejoin')),
     startNode: async (options) => {
       const node = await dependencies.startNode(options);
       admitVms = holdAdmissions(node);
@@ -108,11 +115,11 @@ async function startRun(config: AgentConfig, dependencies: RestartingDependencie
       return node;
     },
   });
-  const program = new ProgramRun(running.node, dependencies.onStart, end, dependencies.logger);
+  const embedderRun = new EmbedderRun(running.node, dependencies.onStart, end, dependencies.logger);
   dependencies.onReady(running);
   // An `onStart` that fails at once may not have called `eachVm`, so its node admits no VM.
   setImmediate(() => isEnding || admitVms());
-  return { running, program, ending, end };
+  return { running, embedderRun, stopRequested, requestStop: end };
 }
 
 function asDwcpError(cause: unknown): DwcpError {

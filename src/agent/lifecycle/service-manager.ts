@@ -2,7 +2,7 @@
 import { RejoinNeeded } from '../../actors/consensus/cluster-errors.ts';
 import { sockets } from '../../native.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { EXIT_PERMANENT } from './exit-status.ts';
+import { EXIT_PERMANENT_FAILURE } from './exit-status.ts';
 
 /** systemd drops a longer datagram than 4096 bytes. */
 const STATUS_LENGTH_MAX = 1_000;
@@ -15,7 +15,7 @@ const TRANSIENT_ERROR_PATTERN =
   /\bE(?:ADDRNOTAVAIL|AI_AGAIN|NOTFOUND|NOSPC|DQUOT|IO|STALE|NOMEM|[MN]FILE|AGAIN)\b|resolution failed|not valid before/;
 
 export class ServiceManager {
-  readonly #socket: string;
+  readonly #notifySocketPath: string;
   #wasReady = false;
 
   /** Null unless systemd listens. Removes the variable, so that no QEMU or hook inherits it. */
@@ -26,7 +26,7 @@ export class ServiceManager {
   }
 
   private constructor(socket: string) {
-    this.#socket = socket.replace(/^@/, '\0');
+    this.#notifySocketPath = socket.replace(/^@/, '\0');
   }
 
   ready(status: string): void {
@@ -41,7 +41,7 @@ export class ServiceManager {
   /** Returns the exit status, which tells systemd whether to start the agent again. */
   failed(error: unknown): number {
     this.#send(error instanceof Error ? error.message : String(error));
-    return this.#isPermanent(error) ? EXIT_PERMANENT : 1;
+    return this.#isPermanent(error) ? EXIT_PERMANENT_FAILURE : 1;
   }
 
   #isPermanent(error: unknown): boolean {
@@ -56,6 +56,6 @@ export class ServiceManager {
 
   #send(status: string, ...states: string[]): void {
     const line = status.replace(/\p{Cc}+/gu, ' ').slice(0, STATUS_LENGTH_MAX);
-    sockets.sendDatagram(this.#socket, [...states, `STATUS=${line}`].join('\n'));
+    sockets.sendDatagram(this.#notifySocketPath, [...states, `STATUS=${line}`].join('\n'));
   }
 }

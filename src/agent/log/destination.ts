@@ -2,10 +2,10 @@
 import { fstatSync } from 'node:fs';
 import { type DestinationStream, pino } from 'pino';
 import type { LogFormat } from '../config-schema.ts';
-import { logLineForJournal, logLineForPeople } from './line.ts';
+import { humanReadableLogLine, logLineForJournal } from './line.ts';
 
 /** A process inherits the variable even if its output goes elsewhere, so the inode must match. */
-export function isJournal(fd: number): boolean {
+export function isJournalStream(fd: number): boolean {
   const { dev, ino } = fstatSync(fd, { bigint: true });
   return process.env['JOURNAL_STREAM'] === `${dev}:${ino}`;
 }
@@ -13,9 +13,10 @@ export function isJournal(fd: number): boolean {
 export function logDestination(format: LogFormat = 'auto'): DestinationStream {
   const stderr = pino.destination({ dest: 2, sync: true });
   const isText = format === 'auto' ? process.stderr.isTTY : format === 'text';
-  const converted = (convert: (line: string) => string): DestinationStream => ({
+  const convertingStream = (convert: (line: string) => string): DestinationStream => ({
     write: (line) => void stderr.write(`${convert(line.trimEnd())}\n`),
   });
-  if (isJournal(2)) return converted((line) => logLineForJournal(line, isText ? 'text' : 'json'));
-  return isText ? converted(logLineForPeople) : stderr;
+  if (isJournalStream(2))
+    return convertingStream((line) => logLineForJournal(line, isText ? 'text' : 'json'));
+  return isText ? convertingStream(humanReadableLogLine) : stderr;
 }

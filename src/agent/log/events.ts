@@ -3,7 +3,7 @@ import type { Logger } from 'pino';
 import type { DwcpNode, GuestStatus, MigrationStatus, NodeEvent } from '../../api.ts';
 
 /** An ended migration may be published again, so its phase is remembered for a while. */
-const MIGRATIONS_MAX = 4_096;
+const TRACKED_MIGRATIONS_MAX = 4_096;
 
 /** Logs until the node stops. */
 export function logEvents(node: Pick<DwcpNode, 'events$' | 'guests'>, logger: Logger): void {
@@ -14,8 +14,8 @@ export function logEvents(node: Pick<DwcpNode, 'events$' | 'guests'>, logger: Lo
 class EventLog {
   readonly #logger: Logger;
   readonly #guests: Map<string, GuestStatus>;
-  readonly #phases = new Map<string, MigrationStatus['phase']>();
-  readonly #unreachable = new Set<string>();
+  readonly #phasesByMigration = new Map<string, MigrationStatus['phase']>();
+  readonly #unreachableHosts = new Set<string>();
 
   constructor(logger: Logger, guests: readonly GuestStatus[]) {
     this.#logger = logger;
@@ -28,26 +28,27 @@ class EventLog {
     else if (event.type === 'member') this.#member(event);
   }
 
-  #guest(vm: string, now: GuestStatus | null): void {
-    const before = this.#guests.get(vm);
-    if (now === null) this.#guests.delete(vm);
-    else this.#guests.set(vm, now);
+  #guest(vm: string, current: GuestStatus | null): void {
+    const previous = this.#guests.get(vm);
+    if (current === null) this.#guests.delete(vm);
+    else this.#guests.set(vm, current);
     // A migration has lines of its own.
-    if ((now ?? before)?.migrationId !== null) return;
-    if (now === null) this.#logger.info({ vm }, 'has stopped on this host, or was released');
-    else if (now.state === before?.state && now.pid === before.pid) return;
-    else if (now.state === 'running' || now.state === 'paused') {
-      this.#logger.info({ vm }, `is ${now.state} on this host as process ${now.pid}`);
+    if ((current ?? previous)?.migrationId !== null) return;
+    if (current === null) this.#logger.info({ vm }, 'has stopped on this host, or was released');
+    else if (current.state === previous?.state && current.pid === previous.pid) return;
+    else if (current.state === 'running' || current.state === 'paused') {
+      this.#logger.info({ vm }, `is ${current.state} on this host as process ${current.pid}`);
     }
   }
 
   #migration(status: MigrationStatus): void {
     const { migrationId, guest: vm, phase, from, to, receipt, error } = status;
-    const before = this.#phases.get(migrationId);
-    if (phase === before) return;
-    this.#phases.set(migrationId, phase);
-    const [oldest = ''] = this.#phases.keys();
-    if (this.#phases.size > MIGRATIONS_MAX) this.#phases.delete(oldest);
+    const previous = this.#phasesByMigration.get(migrationId);
+    if (phase === previous) return;
+    this.#phasesByMigration.set(migrationId, phase);
+    const [oldestId = ''] = this.#phasesByMigration.keys();
+    if (this.#phasesByMigration.size > TRACKED_MIGRATIONS_MAX)
+      this.#phasesByMigration.delete(oldestId);
 
     const logger = this.#logger;
     const fields = { vm, migrationId, ...(error && { code: error.code, hint: error.hint }) };
@@ -65,15 +66,15 @@ class EventLog {
       case 'outcomeUnknown':
         return logger.error(fields, `the outcome of ${subject} is not known yet${cause}`);
       default:
-        if (before === undefined) logger.info(fields, `${subject} has begun`);
+        if (previous === undefined) logger.info(fields, `${subject} has begun`);
     }
   }
 
   #member({ host, health }: Extract<NodeEvent, { type: 'member' }>): void {
-    if (health === 'dead' && !this.#unreachable.has(host)) {
-      this.#unreachable.add(host);
+    if (health === 'dead' && !this.#unreachableHosts.has(host)) {
+      this.#unreachableHosts.add(host);
       this.#logger.warn(`${host} is unreachable`);
-    } else if (health === 'alive' && this.#unreachable.delete(host)) {
+    } else if (health === 'alive' && this.#unreachableHosts.delete(host)) {
       this.#logger.info(`${host} is reachable again`);
     }
   }

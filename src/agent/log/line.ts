@@ -4,10 +4,15 @@ import { levels } from 'pino';
 /** Fields that are not listed in the parentheses after a sentence. */
 const HIDDEN_FIELDS: ReadonlySet<string> = new Set(['level', 'time', 'pid', 'hostname', 'node']);
 /** syslog's priority for each of pino's levels. */
-const PRIORITIES: Readonly<Record<string, number>> = { fatal: 2, error: 3, warn: 4, info: 6 };
-const DEBUG = 7;
+const SYSLOG_PRIORITIES: Readonly<Record<string, number>> = {
+  fatal: 2,
+  error: 3,
+  warn: 4,
+  info: 6,
+};
+const SYSLOG_DEBUG_PRIORITY = 7;
 /** journald splits a line at 48 KiB, and would read a priority at the start of the rest. */
-const JOURNAL_LENGTH_MAX = 12_000;
+const JOURNAL_LINE_LENGTH_MAX = 12_000;
 const LEVEL_LABELS: Readonly<Record<string, string>> = {
   warn: 'warning',
   fatal: 'FATAL',
@@ -22,9 +27,9 @@ interface LoggedError {
 }
 
 /** A line that pino did not write, such as a crash message, only has its control characters escaped. */
-export function logLineForPeople(line: string): string {
-  const record = parse(line);
-  if (record === null) return printable(line);
+export function humanReadableLogLine(line: string): string {
+  const record = parseLogRecord(line);
+  if (record === null) return escapeControlChars(line);
   const level = levelOf(record);
   const segments = [
     new Date(Number(record['time'])).toTimeString().slice(0, 8),
@@ -33,20 +38,21 @@ export function logLineForPeople(line: string): string {
     sentenceOf(record),
   ];
   // Only the first line of a record starts at the margin, so that no text can pose as a record.
-  return printable(segments.join(' ')).replace(/\n(?! )/g, '\n  ');
+  return escapeControlChars(segments.join(' ')).replace(/\n(?! )/g, '\n  ');
 }
 
 /** Exactly one line. journald takes off the priority at its start, and adds the time and the host. */
 export function logLineForJournal(line: string, format: 'text' | 'json'): string {
-  const record = parse(line) ?? { msg: line };
+  const record = parseLogRecord(line) ?? { msg: line };
   const level = levelOf(record);
   // Refusals and faults that the node survives are logged at "info", with their error code.
-  const priority = PRIORITIES[level === 'info' && record['code'] ? 'warn' : level] ?? DEBUG;
+  const priority =
+    SYSLOG_PRIORITIES[level === 'info' && record['code'] ? 'warn' : level] ?? SYSLOG_DEBUG_PRIORITY;
   if (format === 'json') {
-    return `<${priority}>${line.length > JOURNAL_LENGTH_MAX ? line.replaceAll('<', '\\u003c') : line}`;
+    return `<${priority}>${line.length > JOURNAL_LINE_LENGTH_MAX ? line.replaceAll('<', '\\u003c') : line}`;
   }
-  const text = printable(sentenceOf(record)).replace(/\n\s*/g, ' | ');
-  return `<${priority}>${text.slice(0, JOURNAL_LENGTH_MAX)}`;
+  const text = escapeControlChars(sentenceOf(record)).replace(/\n\s*/g, ' | ');
+  return `<${priority}>${text.slice(0, JOURNAL_LINE_LENGTH_MAX)}`;
 }
 
 function levelOf(record: Record<string, unknown>): string {
@@ -54,19 +60,19 @@ function levelOf(record: Record<string, unknown>): string {
 }
 
 function sentenceOf({ vm, msg, err, hint, ...rest }: Record<string, unknown>): string {
-  const facts = Object.entries(rest)
+  const extraFields = Object.entries(rest)
     .filter(([name, value]) => !HIDDEN_FIELDS.has(name) && value !== null)
     .map(([name, value]) => `${name} ${formatValue(value)}`);
   return [
     vm ? `VM "${formatValue(vm)}": ` : '',
     formatValue(msg ?? ''),
-    facts.length === 0 ? '' : ` (${facts.join(', ')})`,
+    extraFields.length === 0 ? '' : ` (${extraFields.join(', ')})`,
     err ? describeError(err) : '',
     hint ? `\n  ${formatValue(hint)}` : '',
   ].join('');
 }
 
-function parse(line: string): Record<string, unknown> | null {
+function parseLogRecord(line: string): Record<string, unknown> | null {
   try {
     const record = JSON.parse(line) as Record<string, unknown> | null;
     return typeof record === 'object' && record !== null && 'level' in record ? record : null;
@@ -91,7 +97,7 @@ function formatValue(value: unknown): string {
  * Escapes control characters. VM and peer names are untrusted, and must not inject terminal escape
  * sequences.
  */
-function printable(text: string): string {
+function escapeControlChars(text: string): string {
   return text.replace(/[^\P{Cc}\n\t]/gu, (character) => {
     return `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;
   });

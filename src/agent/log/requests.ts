@@ -4,7 +4,7 @@ import { DwcpError } from '../../util/errors.ts';
 import type { MethodName } from '../admin/methods.ts';
 
 /** The admin methods that change a VM, each with the end of "the VM was ...". */
-const ACTIONS: Readonly<Record<string, string>> = {
+const ACTION_VERBS_BY_METHOD: Readonly<Record<string, string>> = {
   adoptDomain: 'adopted',
   startGuest: 'taken into the cluster',
   releaseGuest: 'released',
@@ -17,7 +17,7 @@ const ACTIONS: Readonly<Record<string, string>> = {
   migrateHeld: 'migrated',
 } satisfies Partial<Record<MethodName, string>>;
 
-type Request = Partial<Record<'vm' | 'guest' | 'name' | 'specJson', string>>;
+type VmRequestFields = Partial<Record<'vm' | 'guest' | 'name' | 'specJson', string>>;
 
 export interface RequestLog {
   succeeded(operator: string): void;
@@ -28,9 +28,9 @@ export interface RequestLog {
 export function requestLog(
   logger: Logger | undefined,
   method: string,
-  request: Request,
+  request: VmRequestFields,
 ): RequestLog | null {
-  const action = request.specJson === 'null' ? 'undefined' : ACTIONS[method];
+  const action = request.specJson === 'null' ? 'undefined' : ACTION_VERBS_BY_METHOD[method];
   if (logger === undefined || action === undefined) return null;
   const vm = request.vm ?? request.guest ?? request.name;
   return {

@@ -8,7 +8,7 @@ import { parse as parseYaml } from 'yaml';
 import type { Flags } from '../../ports/rollout.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-const READ_EVERY_MS = 1000;
+const FILE_POLL_INTERVAL_MS = 1000;
 
 /**
  * Applies the file now and whenever it changes, and returns a function that stops polling. Throws
@@ -21,14 +21,14 @@ export function followFlagsFile(
   flags: Pick<Flags, 'setRules'>,
   logger: Logger,
 ): () => void {
-  let applied: string | null = null;
-  let complaint = '';
-  const read = (): DwcpError | null => {
+  let appliedText: string | null = null;
+  let lastProblem = '';
+  const reloadRules = (): DwcpError | null => {
     try {
       const text = readFileSync(file, 'utf8');
-      const isTruncated = text === '' && applied !== null;
-      if (text !== applied) flags.setRules(isTruncated ? null : (parseYaml(text) ?? {}));
-      applied = text;
+      const isTruncated = text === '' && appliedText !== null;
+      if (text !== appliedText) flags.setRules(isTruncated ? null : (parseYaml(text) ?? {}));
+      appliedText = text;
       return null;
     } catch (cause) {
       const { message, hint } = cause as DwcpError;
@@ -37,13 +37,13 @@ export function followFlagsFile(
       });
     }
   };
-  const refusal = read();
+  const refusal = reloadRules();
   if (refusal !== null) throw refusal;
   const timer = setInterval(() => {
-    const problem = read()?.message ?? '';
-    if (problem !== '' && problem !== complaint)
+    const problem = reloadRules()?.message ?? '';
+    if (problem !== '' && problem !== lastProblem)
       logger.error({ problem }, 'the flags file is invalid; the previous rules stay in use');
-    complaint = problem;
-  }, READ_EVERY_MS).unref();
+    lastProblem = problem;
+  }, FILE_POLL_INTERVAL_MS).unref();
   return () => clearInterval(timer);
 }

@@ -10,49 +10,53 @@ import { Baseline } from './baseline.ts';
 
 /** For each signal, 1 if higher values are worse and -1 if lower values are worse. */
 const WORSE_DIRECTION = { move_ms_per_gib: 1, stopped_ms: 1, link_bytes_per_second: -1 } as const;
-type Signal = keyof typeof WORSE_DIRECTION;
-type Sample = readonly [Signal, number];
+type SignalName = keyof typeof WORSE_DIRECTION;
+type SignalSample = readonly [SignalName, number];
 
-const LINK_SAMPLE_MS = 5000;
+const LINK_SAMPLE_INTERVAL_MS = 5000;
 /**
  * A migration reports five times a second while it copies, so a gap this long means that the link
  * was idle.
  */
-const IDLE_MS = 1000;
+const LINK_IDLE_GAP_MS = 1000;
 
 /** The recent measurements of migrations to one peer, with which new measurements are compared. */
 class PeerSignals {
-  readonly baselines: Readonly<Record<Signal, Baseline>> = {
+  readonly baselines: Readonly<Record<SignalName, Baseline>> = {
     move_ms_per_gib: new Baseline(),
     stopped_ms: new Baseline(),
     link_bytes_per_second: new Baseline(),
   };
   #lastProgressMs = Number.NEGATIVE_INFINITY;
-  #lastSample = { atMs: 0, bytes: 0 };
+  #lastLinkSample = { atMs: 0, bytes: 0 };
 
   /**
    * The link rate is sampled only over intervals in which a migration was copying the whole time.
    */
-  samplesOf(status: MigrationStatus, nowMs: number, sentBytes: () => number): readonly Sample[] {
+  samplesOf(
+    status: MigrationStatus,
+    nowMs: number,
+    sentBytes: () => number,
+  ): readonly SignalSample[] {
     const { receipt, phase, totalBytes, hold } = status;
     // A held migration is slow on purpose.
     if (receipt !== null && receipt.cutoverMs !== null) return [['stopped_ms', receipt.stoppedMs]];
     if (receipt !== null) {
-      const pace = (receipt.totalMs * 2 ** 30) / Math.max(1, totalBytes);
+      const msPerGib = (receipt.totalMs * 2 ** 30) / Math.max(1, totalBytes);
       return [
-        ['move_ms_per_gib', pace],
+        ['move_ms_per_gib', msPerGib],
         ['stopped_ms', receipt.stoppedMs],
       ];
     }
     if (phase !== 'precopy' || hold?.isHolding) return [];
-    const wasIdle = nowMs - this.#lastProgressMs > IDLE_MS;
+    const wasIdle = nowMs - this.#lastProgressMs > LINK_IDLE_GAP_MS;
     this.#lastProgressMs = nowMs;
-    const { atMs, bytes } = this.#lastSample;
-    if (!wasIdle && nowMs - atMs < LINK_SAMPLE_MS) return [];
-    this.#lastSample = { atMs: nowMs, bytes: sentBytes() };
+    const { atMs, bytes } = this.#lastLinkSample;
+    if (!wasIdle && nowMs - atMs < LINK_SAMPLE_INTERVAL_MS) return [];
+    this.#lastLinkSample = { atMs: nowMs, bytes: sentBytes() };
     return wasIdle
       ? []
-      : [['link_bytes_per_second', (1000 * (this.#lastSample.bytes - bytes)) / (nowMs - atMs)]];
+      : [['link_bytes_per_second', (1000 * (this.#lastLinkSample.bytes - bytes)) / (nowMs - atMs)]];
   }
 }
 
@@ -63,12 +67,12 @@ export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logg
     labelNames: ['peer', 'signal', 'direction'],
     registers: [registry],
   });
-  const peers = new Map<string, PeerSignals>();
+  const signalsByPeer = new Map<string, PeerSignals>();
   return node.events$.subscribe((event) => {
     if (event.type !== 'migration' || event.status.side !== 'source') return;
     const { to: peer, migrationId } = event.status;
-    const signals = peers.get(peer) ?? new PeerSignals();
-    peers.set(peer, signals);
+    const signals = signalsByPeer.get(peer) ?? new PeerSignals();
+    signalsByPeer.set(peer, signals);
     const sentBytes = (): number => node.peers().find(({ id }) => id === peer)?.wireBytesSent ?? 0;
     for (const [signal, value] of signals.samplesOf(event.status, performance.now(), sentBytes)) {
       const outlier = signals.baselines[signal].add(value);

@@ -9,16 +9,16 @@ import { median } from '../../util/median.ts';
  * How many recent values are kept. After a lasting change, the new level counts as normal once it
  * makes up half of them.
  */
-const VALUES_KEPT = 64;
-const VALUES_MIN = 12;
+const WINDOW_SAMPLES_MAX = 64;
+const BASELINE_SAMPLES_MIN = 12;
 /** Turns a median deviation into a standard deviation. */
-const NORMAL_SCALE = 1.4826;
+const MAD_TO_STDDEV_FACTOR = 1.4826;
 /**
  * A floor for the deviation. Without it, a change of a few percent in a very steady signal would
  * count as an anomaly.
  */
 const DEVIATION_MIN = 0.1;
-const SCORE_MIN = 3.5;
+const OUTLIER_SCORE_MIN = 3.5;
 
 export interface Outlier {
   readonly value: number;
@@ -28,20 +28,24 @@ export interface Outlier {
 }
 
 export class Baseline {
-  #logarithms: readonly number[] = [];
+  #recentSampleLogarithms: readonly number[] = [];
 
   /**
    * Records `value`, and returns an outlier if it is far from the earlier values. Values below 1
    * count as 1.
    */
   add(value: number): Outlier | null {
-    const before = this.#logarithms;
-    const log = Math.log(Math.max(1, value));
-    this.#logarithms = [...before, log].slice(-VALUES_KEPT);
-    if (before.length < VALUES_MIN) return null;
-    const middle = median(before);
-    const deviation = NORMAL_SCALE * median(before.map((each) => Math.abs(each - middle)));
-    const score = (log - middle) / Math.max(DEVIATION_MIN, deviation);
-    return Math.abs(score) < SCORE_MIN ? null : { value, usual: Math.exp(middle), score };
+    const earlierLogarithms = this.#recentSampleLogarithms;
+    const logarithm = Math.log(Math.max(1, value));
+    this.#recentSampleLogarithms = [...earlierLogarithms, logarithm].slice(-WINDOW_SAMPLES_MAX);
+    if (earlierLogarithms.length < BASELINE_SAMPLES_MIN) return null;
+    const medianLogarithm = median(earlierLogarithms);
+    const deviation =
+      MAD_TO_STDDEV_FACTOR *
+      median(earlierLogarithms.map((each) => Math.abs(each - medianLogarithm)));
+    const score = (logarithm - medianLogarithm) / Math.max(DEVIATION_MIN, deviation);
+    return Math.abs(score) < OUTLIER_SCORE_MIN
+      ? null
+      : { value, usual: Math.exp(medianLogarithm), score };
   }
 }

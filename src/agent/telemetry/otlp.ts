@@ -6,22 +6,22 @@ import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
 import { MigrationSpans, type Span } from './spans.ts';
 
-const SEND_EVERY_MS = 2000;
-const ANSWER_WITHIN_MS = 2000;
+const EXPORT_INTERVAL_MS = 2000;
+const EXPORT_TIMEOUT_MS = 2000;
 /** Beyond this many buffered spans, the oldest are dropped. */
-const WAITING_MAX = 2048;
+const BUFFERED_SPANS_MAX = 2048;
 /** The only HTTP statuses that OTLP defines as retryable. */
 const RETRYABLE_STATUSES: ReadonlySet<number> = new Set([429, 502, 503, 504]);
-const KIND_INTERNAL = 1;
-const STATUS_ERROR = 2;
+const SPAN_KIND_INTERNAL = 1;
+const SPAN_STATUS_ERROR = 2;
 
-export class TraceExport {
+export class TraceExporter {
   readonly #host: string;
   readonly #url: URL;
   readonly #logger: Logger | undefined;
   readonly #unsubscribe: () => void;
-  #waiting: readonly Span[] = [];
-  #sending: Promise<void> | null = null;
+  #bufferedSpans: readonly Span[] = [];
+  #sendInFlight: Promise<void> | null = null;
   #isFailing = false;
 
   /** An `endpoint` without a path gets OTLP's default path, `/v1/traces`. */
@@ -33,10 +33,11 @@ export class TraceExport {
     const spans = new MigrationSpans();
     const subscription = node.events$.subscribe((event) => {
       if (event.type !== 'migration') return;
-      const ended = spans.recordStatus(event.status, Date.now());
-      if (ended.length > 0) this.#waiting = [...this.#waiting, ...ended].slice(-WAITING_MAX);
+      const endedSpans = spans.recordStatus(event.status, Date.now());
+      if (endedSpans.length > 0)
+        this.#bufferedSpans = [...this.#bufferedSpans, ...endedSpans].slice(-BUFFERED_SPANS_MAX);
     });
-    const timer = setInterval(() => this.flush(), SEND_EVERY_MS).unref();
+    const timer = setInterval(() => this.flush(), EXPORT_INTERVAL_MS).unref();
     this.#unsubscribe = () => {
       clearInterval(timer);
       subscription.unsubscribe();
@@ -45,24 +46,25 @@ export class TraceExport {
 
   /** Sends the buffered spans, with at most one request in flight. Never rejects. */
   flush(): Promise<void> {
-    this.#sending ??= this.#send().finally(() => {
-      this.#sending = null;
+    this.#sendInFlight ??= this.#send().finally(() => {
+      this.#sendInFlight = null;
     });
-    return this.#sending;
+    return this.#sendInFlight;
   }
 
   async close(): Promise<void> {
     this.#unsubscribe();
-    await this.#sending;
+    await this.#sendInFlight;
     await this.flush();
   }
 
   async #send(): Promise<void> {
-    const batch = this.#waiting;
+    const batch = this.#bufferedSpans;
     if (batch.length === 0) return;
-    this.#waiting = [];
-    const { problem, isRetried } = await post(this.#url, requestOf(this.#host, batch));
-    if (isRetried) this.#waiting = [...batch, ...this.#waiting].slice(-WAITING_MAX);
+    this.#bufferedSpans = [];
+    const { problem, isRetryable } = await post(this.#url, exportRequestOf(this.#host, batch));
+    if (isRetryable)
+      this.#bufferedSpans = [...batch, ...this.#bufferedSpans].slice(-BUFFERED_SPANS_MAX);
     if (problem !== null && !this.#isFailing) {
       this.#logger?.warn({ problem }, 'cannot send spans to the collector at traces.endpoint');
     }
@@ -73,38 +75,38 @@ export class TraceExport {
 async function post(
   url: URL,
   request: object,
-): Promise<{ problem: string | null; isRetried: boolean }> {
+): Promise<{ problem: string | null; isRetryable: boolean }> {
   try {
     const { ok, status, body } = await fetch(url, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify(request),
       redirect: 'manual',
-      signal: AbortSignal.timeout(ANSWER_WITHIN_MS),
+      signal: AbortSignal.timeout(EXPORT_TIMEOUT_MS),
     });
     await body?.cancel();
-    return { problem: ok ? null : `HTTP ${status}`, isRetried: RETRYABLE_STATUSES.has(status) };
+    return { problem: ok ? null : `HTTP ${status}`, isRetryable: RETRYABLE_STATUSES.has(status) };
   } catch (error) {
-    return { problem: String((error as Error).cause ?? error), isRetried: true };
+    return { problem: String((error as Error).cause ?? error), isRetryable: true };
   }
 }
 
-function requestOf(host: string, batch: readonly Span[]): object {
+function exportRequestOf(host: string, batch: readonly Span[]): object {
   const spans = batch.map(({ startMs, endMs, attributes, error, ...names }) => ({
     ...names,
-    kind: KIND_INTERNAL,
+    kind: SPAN_KIND_INTERNAL,
     startTimeUnixNano: `${startMs}000000`,
     endTimeUnixNano: `${endMs}000000`,
-    attributes: keyValues(attributes),
-    status: error === null ? {} : { code: STATUS_ERROR, message: error },
+    attributes: toOtlpAttributes(attributes),
+    status: error === null ? {} : { code: SPAN_STATUS_ERROR, message: error },
   }));
   const resource = {
-    attributes: keyValues({ 'service.name': 'dwcp', 'service.instance.id': host }),
+    attributes: toOtlpAttributes({ 'service.name': 'dwcp', 'service.instance.id': host }),
   };
   return { resourceSpans: [{ resource, scopeSpans: [{ scope: { name: 'dwcp' }, spans }] }] };
 }
 
-function keyValues(attributes: Span['attributes']): readonly object[] {
+function toOtlpAttributes(attributes: Span['attributes']): readonly object[] {
   return Object.entries(attributes).map(([key, value]) => ({
     key,
     value: typeof value === 'string' ? { stringValue: value } : { doubleValue: value },

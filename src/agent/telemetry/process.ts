@@ -6,40 +6,40 @@ import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { collectDefaultMetrics, type Registry } from 'prom-client';
 import { gauge } from './gauge.ts';
 
-const SAMPLE_MS = 100;
+const LAG_SAMPLE_INTERVAL_MS = 100;
 const NEVER_MS = 2 ** 31 - 1;
 
 /** Returns a function that ends the sampling. */
 export function addProcessSeries(registry: Registry): () => void {
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: NEVER_MS });
-  const intervals = monitorEventLoopDelay({ resolution: SAMPLE_MS });
-  intervals.enable();
+  const delayHistogram = monitorEventLoopDelay({ resolution: LAG_SAMPLE_INTERVAL_MS });
+  delayHistogram.enable();
   // A sample is the time since the one before, of which only the excess is lag.
   const lagSec = (intervalNs: number): number =>
-    intervals.count === 0 ? 0 : Math.max(0, intervalNs / 1e9 - SAMPLE_MS / 1e3);
-  const figures = Object.entries({
-    min: () => lagSec(intervals.min),
-    max: () => lagSec(intervals.max),
-    mean: () => lagSec(intervals.mean),
-    stddev: () => intervals.stddev / 1e9 || 0,
-    p50: () => lagSec(intervals.percentile(50)),
-    p90: () => lagSec(intervals.percentile(90)),
-    p99: () => lagSec(intervals.percentile(99)),
+    delayHistogram.count === 0 ? 0 : Math.max(0, intervalNs / 1e9 - LAG_SAMPLE_INTERVAL_MS / 1e3);
+  const statistics = Object.entries({
+    min: () => lagSec(delayHistogram.min),
+    max: () => lagSec(delayHistogram.max),
+    mean: () => lagSec(delayHistogram.mean),
+    stddev: () => delayHistogram.stddev / 1e9 || 0,
+    p50: () => lagSec(delayHistogram.percentile(50)),
+    p90: () => lagSec(delayHistogram.percentile(90)),
+    p99: () => lagSec(delayHistogram.percentile(99)),
   });
-  for (const [at, [figure, read]] of figures.entries()) {
-    const name = `nodejs_eventloop_lag_${figure}_seconds`;
+  for (const [at, [statistic, read]] of statistics.entries()) {
+    const name = `nodejs_eventloop_lag_${statistic}_seconds`;
     registry.removeSingleMetric(name);
     gauge(
       registry,
       name,
-      `The event loop's lag since the last scrape: ${figure}.`,
+      `The event loop's lag since the last scrape: ${statistic}.`,
       [],
       (series) => {
         series.set(read());
         // A scrape collects the series in the order in which they were registered.
-        if (at === figures.length - 1) intervals.reset();
+        if (at === statistics.length - 1) delayHistogram.reset();
       },
     );
   }
-  return () => void intervals.disable();
+  return () => void delayHistogram.disable();
 }

@@ -7,7 +7,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import type { MigrationStatus } from '../../api.ts';
 
 /** More than the number of migrations that can be queued or running at once. */
-const REMEMBERED_MAX = 4096;
+const TRACKED_MIGRATIONS_MAX = 4096;
 const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export interface Span {
@@ -41,12 +41,12 @@ export class MigrationSpans {
   recordStatus(status: MigrationStatus, nowMs: number): readonly Span[] {
     const { migrationId, side, phase } = status;
     const stage = stageOf(status);
-    const open = this.#migrations.get(migrationId);
-    if (open === null || open?.stage === stage) return [];
-    const startMs = open?.startMs ?? nowMs;
-    const isEnd = FINAL_PHASES.has(phase);
-    this.#remember(migrationId, isEnd ? null : { startMs, stage, stageStartMs: nowMs });
-    const whole: Span = {
+    const openMigration = this.#migrations.get(migrationId);
+    if (openMigration === null || openMigration?.stage === stage) return [];
+    const startMs = openMigration?.startMs ?? nowMs;
+    const isFinal = FINAL_PHASES.has(phase);
+    this.#remember(migrationId, isFinal ? null : { startMs, stage, stageStartMs: nowMs });
+    const migrationSpan: Span = {
       traceId: migrationId.padStart(32, '0'),
       spanId: spanIdOf(migrationId, side),
       parentSpanId: side === 'source' ? '' : spanIdOf(migrationId, 'source'),
@@ -56,19 +56,25 @@ export class MigrationSpans {
       attributes: attributesOf(status),
       error: phase === 'failed' ? (status.error?.message ?? phase) : null,
     };
-    return [...(open === undefined ? [] : [stageSpan(whole, open)]), ...(isEnd ? [whole] : [])];
+    return [
+      ...(openMigration === undefined ? [] : [stageSpan(migrationSpan, openMigration)]),
+      ...(isFinal ? [migrationSpan] : []),
+    ];
   }
 
   #remember(migrationId: string, migration: OpenMigration | null): void {
     this.#migrations.set(migrationId, migration);
     const [oldest = ''] = this.#migrations.keys();
-    if (this.#migrations.size > REMEMBERED_MAX) this.#migrations.delete(oldest);
+    if (this.#migrations.size > TRACKED_MIGRATIONS_MAX) this.#migrations.delete(oldest);
   }
 }
 
-function stageSpan(whole: Span, { stage: name, stageStartMs: startMs }: OpenMigration): Span {
-  const ids = { spanId: randomBytes(8).toString('hex'), parentSpanId: whole.spanId };
-  return { ...whole, ...ids, name, startMs, attributes: {}, error: null };
+function stageSpan(
+  migrationSpan: Span,
+  { stage: name, stageStartMs: startMs }: OpenMigration,
+): Span {
+  const ids = { spanId: randomBytes(8).toString('hex'), parentSpanId: migrationSpan.spanId };
+  return { ...migrationSpan, ...ids, name, startMs, attributes: {}, error: null };
 }
 
 function stageOf({ phase, round, isWaiting, hold }: MigrationStatus): string {

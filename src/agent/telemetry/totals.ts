@@ -4,7 +4,7 @@
  */
 import { Counter, type Gauge, type Registry } from 'prom-client';
 
-const COUNTS = [
+const LEGACY_GAUGE_NAMES = [
   'dwcp_link_sent_bytes',
   'dwcp_link_received_bytes',
   'dwcp_link_reinjected_chunks',
@@ -26,9 +26,9 @@ const COUNTS = [
   'dwcp_content_cache_write_errors',
 ];
 
-export function addTotals(registry: Registry): void {
+export function addTotalCounters(registry: Registry): void {
   for (const { name, help } of registry.getMetricsAsArray()) {
-    if (!COUNTS.includes(name)) continue;
+    if (!LEGACY_GAUGE_NAMES.includes(name)) continue;
     const gauge = registry.getSingleMetric(name) as Gauge;
     const total: Counter = new Counter({
       name: `${name}_total`,

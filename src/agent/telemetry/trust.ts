@@ -6,23 +6,23 @@ import type { Registry } from 'prom-client';
 import type { DwcpNode, GroupView } from '../../api.ts';
 import type { HostRepute } from '../../ports/group/group.ts';
 import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
-import { faultyMax } from '../../protocols/consensus/quorum.ts';
+import { faultyReplicasMax } from '../../protocols/consensus/quorum.ts';
 import { gauge } from './gauge.ts';
 
 export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {
-  const groupGauge = (name: string, help: string, value: (group: GroupView) => number) =>
+  const addGroupGauge = (name: string, help: string, value: (group: GroupView) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
-  groupGauge(
+  addGroupGauge(
     'dwcp_group_stuck',
     '1 if every voter has been PBFT primary and none made progress.',
     ({ problem }) => (problem?.includes(GROUP_IS_STUCK) ? 1 : 0),
   );
-  groupGauge(
+  addGroupGauge(
     'dwcp_group_tolerated_liars',
     'Byzantine voters that the cluster tolerates; 0 under Raft.',
-    (group) => (group.consensus?.engine === 'pbft' ? faultyMax(group.voters.length) : 0),
+    (group) => (group.consensus?.engine === 'pbft' ? faultyReplicasMax(group.voters.length) : 0),
   );
-  groupGauge(
+  addGroupGauge(
     'dwcp_group_convicted_voters',
     'Voters that provably lied.',
     ({ voters, consensus }) => {
@@ -30,36 +30,36 @@ export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>
       return convicted.filter(({ host }) => voters.includes(host)).length;
     },
   );
-  groupGauge(
+  addGroupGauge(
     'dwcp_group_upgraded',
     '1 once the cluster uses data format 3 and has an identity.',
     ({ cluster }) => Number(Boolean(cluster?.identity)),
   );
-  groupGauge(
+  addGroupGauge(
     'dwcp_group_state_mismatches',
     'Hosts whose replicated state differs from that of this host.',
     ({ cluster }) => cluster?.disagreeing.length ?? 0,
   );
-  groupGauge(
+  addGroupGauge(
     'dwcp_group_outvoted',
     "1 if this host's state differs from that of most voters.",
     ({ cluster }) => Number(cluster?.isOutvoted === true),
   );
-  const perHost = (name: string, help: string, value: (reputation: HostRepute) => number) =>
+  const addHostGauge = (name: string, help: string, value: (reputation: HostRepute) => number) =>
     gauge(registry, name, help, ['host'], (series) => {
       for (const reputation of node.group().consensus?.reputes ?? []) {
         series.set({ host: reputation.host }, value(reputation));
       }
     });
-  perHost('dwcp_host_convicted', '1 for a host that provably lied.', ({ convictedOf }) =>
+  addHostGauge('dwcp_host_convicted', '1 for a host that provably lied.', ({ convictedOf }) =>
     Number(convictedOf !== null),
   );
-  perHost(
+  addHostGauge(
     'dwcp_host_suspicion',
     'Suspicion score, halved every ten minutes.',
     (each) => each.suspicion,
   );
-  perHost(
+  addHostGauge(
     'dwcp_host_quarantined',
     '1 while this host refuses to migrate VMs to that host.',
     ({ isQuarantined }) => Number(isQuarantined),

@@ -4,23 +4,23 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 
-const LINK_LASTS_MS = 60_000;
-export const SESSION_LASTS_MS: number = 8 * 3_600_000;
+const LOGIN_LINK_TTL_MS = 60_000;
+export const SESSION_TTL_MS: number = 8 * 3_600_000;
 /**
  * At this limit the oldest link or session is evicted, so that repeated requests cannot block new
  * logins.
  */
-const KEPT_MAX = 1000;
+const GRANTS_MAX = 1000;
 
 interface Grant {
   readonly operator: string;
   /** Whether the certificate with which the operator asked for the link was revoked since. */
   readonly isRevoked: () => boolean;
-  readonly untilMs: number;
+  readonly expiresAtMs: number;
 }
 
 export class PageAccess {
-  readonly #links = new Map<string, Grant>();
+  readonly #loginLinks = new Map<string, Grant>();
   readonly #sessions = new Map<string, Grant>();
   readonly #nowMs: () => number;
 
@@ -30,7 +30,7 @@ export class PageAccess {
 
   /** Creates the secret for a login link, valid once and for one minute. */
   invite(operator: string, isRevoked: () => boolean = () => false): string {
-    return this.#grant(this.#links, { operator, isRevoked }, LINK_LASTS_MS);
+    return this.#grant(this.#loginLinks, { operator, isRevoked }, LOGIN_LINK_TTL_MS);
   }
 
   /**
@@ -38,9 +38,9 @@ export class PageAccess {
    * used or expired.
    */
   enter(secret: string): string | null {
-    const link = this.#find(this.#links, secret);
-    this.#links.delete(digest(secret));
-    return link === null ? null : this.#grant(this.#sessions, link, SESSION_LASTS_MS);
+    const link = this.#find(this.#loginLinks, secret);
+    this.#loginLinks.delete(hashSecret(secret));
+    return link === null ? null : this.#grant(this.#sessions, link, SESSION_TTL_MS);
   }
 
   /** The operator whose link began the session. Null for an unknown, expired or revoked one. */
@@ -48,21 +48,23 @@ export class PageAccess {
     return this.#find(this.#sessions, session)?.operator ?? null;
   }
 
-  #grant(grants: Map<string, Grant>, holder: Omit<Grant, 'untilMs'>, lastsMs: number): string {
+  #grant(grants: Map<string, Grant>, holder: Omit<Grant, 'expiresAtMs'>, ttlMs: number): string {
     const [oldest] = grants.keys();
-    if (grants.size >= KEPT_MAX && oldest !== undefined) grants.delete(oldest);
+    if (grants.size >= GRANTS_MAX && oldest !== undefined) grants.delete(oldest);
     const secret = randomBytes(32).toString('base64url');
-    grants.set(digest(secret), { ...holder, untilMs: this.#nowMs() + lastsMs });
+    grants.set(hashSecret(secret), { ...holder, expiresAtMs: this.#nowMs() + ttlMs });
     return secret;
   }
 
   #find(grants: ReadonlyMap<string, Grant>, secret: string): Grant | null {
-    const grant = grants.get(digest(secret));
-    return grant === undefined || grant.untilMs < this.#nowMs() || grant.isRevoked() ? null : grant;
+    const grant = grants.get(hashSecret(secret));
+    return grant === undefined || grant.expiresAtMs < this.#nowMs() || grant.isRevoked()
+      ? null
+      : grant;
   }
 }
 
 /** Secrets are looked up by hash, so that the timing of a lookup reveals nothing about them. */
-function digest(secret: string): string {
+function hashSecret(secret: string): string {
   return createHash('sha256').update(secret).digest('base64');
 }

@@ -52,7 +52,11 @@ export function parseAction(json: string): Action {
 }
 
 /** Resolves with the plan, or with the id of the migration. */
-export async function perform(node: DwcpNode, action: Action, operator: string): Promise<object> {
+export async function performAction(
+  node: DwcpNode,
+  action: Action,
+  operator: string,
+): Promise<object> {
   switch (action.type) {
     case 'move':
       return startMigration(node, action.vm, action.to, operator);

@@ -9,11 +9,11 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
 export interface PageFile {
-  readonly type: string;
-  readonly packed: Buffer;
+  readonly contentType: string;
+  readonly gzipped: Buffer;
 }
 
-const TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css' } as const;
+const MIME_TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css' } as const;
 /** The path is relative to dist/src/agent/web-ui, because the compiler does not copy static files. */
 const STATIC_DIRECTORY = fileURLToPath(
   new URL('../../../../src/agent/web-ui/static/', import.meta.url),
@@ -39,9 +39,9 @@ export function readPageFiles(): ReadonlyMap<string, PageFile> {
   };
   return new Map(
     Object.entries(files).map(([path, file]) => {
-      const type = TYPES[path.slice(path.lastIndexOf('.') + 1) as keyof typeof TYPES];
-      const packed = gzipSync(readFileSync(file), { level: 9 });
-      return [path, { type: `${type}; charset=utf-8`, packed }];
+      const type = MIME_TYPES[path.slice(path.lastIndexOf('.') + 1) as keyof typeof MIME_TYPES];
+      const gzipped = gzipSync(readFileSync(file), { level: 9 });
+      return [path, { contentType: `${type}; charset=utf-8`, gzipped }];
     }),
   );
 }

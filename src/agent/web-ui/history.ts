@@ -3,9 +3,9 @@
  */
 import type { DwcpNode } from '../../api.ts';
 
-const EVERY_MS = 5000;
+const SAMPLE_INTERVAL_MS = 5000;
 const SAMPLES_MAX = 720;
-const FINAL_STATES: ReadonlySet<string> = new Set([
+const FINAL_PHASES: ReadonlySet<string> = new Set([
   'completed',
   'failed',
   'cancelled',
@@ -23,28 +23,35 @@ export interface HistoryColumns {
   readonly moves: readonly number[];
 }
 
-export class History {
+export class TrafficHistory {
   readonly #node: DwcpNode;
   readonly #samples: number[][] = [];
   readonly #timer: NodeJS.Timeout;
-  #before: { readonly atMs: number; readonly sent: number; readonly received: number };
+  #lastTotals: { readonly atMs: number; readonly sent: number; readonly received: number };
 
   constructor(node: DwcpNode) {
     this.#node = node;
-    this.#before = this.#count();
-    this.#timer = setInterval(() => this.sample(), EVERY_MS).unref();
+    this.#lastTotals = this.#count();
+    this.#timer = setInterval(() => this.sample(), SAMPLE_INTERVAL_MS).unref();
   }
 
   sample(): void {
-    const { atMs, sent, received } = this.#before;
-    this.#before = this.#count();
-    const seconds = Math.max(0.001, (this.#before.atMs - atMs) / 1000);
+    const { atMs, sent, received } = this.#lastTotals;
+    this.#lastTotals = this.#count();
+    const seconds = Math.max(0.001, (this.#lastTotals.atMs - atMs) / 1000);
     // The totals drop when a peer is removed, so the rate is clamped at zero.
-    const rate = (now: number, then: number): number => Math.max(0, (now - then) / seconds);
-    const migrations = this.#node.migrations().filter(({ phase }) => !FINAL_STATES.has(phase));
-    const leaving = migrations.filter(({ side }) => side === 'source');
-    const dirty = leaving.reduce((sum, migration) => sum + migration.dirtyBytesPerSec, 0);
-    const rates = [rate(this.#before.sent, sent), rate(this.#before.received, received), dirty];
+    const rate = (now: number, previous: number): number => Math.max(0, (now - previous) / seconds);
+    const migrations = this.#node.migrations().filter(({ phase }) => !FINAL_PHASES.has(phase));
+    const outgoing = migrations.filter(({ side }) => side === 'source');
+    const dirtyBytesPerSec = outgoing.reduce(
+      (sum, migration) => sum + migration.dirtyBytesPerSec,
+      0,
+    );
+    const rates = [
+      rate(this.#lastTotals.sent, sent),
+      rate(this.#lastTotals.received, received),
+      dirtyBytesPerSec,
+    ];
     this.#samples.push([
       Math.round(Date.now() / 1000),
       ...rates.map(Math.round),

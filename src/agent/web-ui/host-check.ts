@@ -7,7 +7,7 @@
  * True if the Host header is `localhost`, the local address of the connection, or one of the
  * configured `names`.
  */
-export function isOwnHost(
+export function isAllowedHostHeader(
   header: string | undefined,
   localAddress: string | undefined,
   names: readonly string[],

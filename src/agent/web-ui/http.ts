@@ -8,7 +8,7 @@ import type { PageFile } from './files.ts';
 const BODY_CHARACTERS_MAX = 2048;
 
 /** Reads the request body, truncated to `BODY_CHARACTERS_MAX`. */
-export async function bodyOf(request: IncomingMessage): Promise<string> {
+export async function readBody(request: IncomingMessage): Promise<string> {
   let body = '';
   for await (const text of request.setEncoding('utf8'))
     body = `${body}${text}`.slice(0, BODY_CHARACTERS_MAX);
@@ -20,15 +20,19 @@ export function cookieOf({ headers }: IncomingMessage, name: string): string {
   return cookies.find((each) => each.startsWith(`${name}=`))?.slice(name.length + 1) ?? '';
 }
 
-export function refuse(response: ServerResponse, status: number, reason: string): void {
+export function answerRefusal(response: ServerResponse, status: number, reason: string): void {
   response.writeHead(status, { 'content-type': 'text/plain; charset=utf-8' }).end(`${reason}\n`);
 }
 
 export function answerError(response: ServerResponse, error: unknown): void {
   if (response.headersSent) return void response.destroy();
-  if (!(error instanceof DwcpError)) return refuse(response, 500, String(error));
+  if (!(error instanceof DwcpError)) return answerRefusal(response, 500, String(error));
   const { code, message, hint } = error;
-  refuse(response, code === 'ERR_DWCP_USAGE' ? 400 : 409, `${code}: ${message}. ${hint ?? ''}`);
+  answerRefusal(
+    response,
+    code === 'ERR_DWCP_USAGE' ? 400 : 409,
+    `${code}: ${message}. ${hint ?? ''}`,
+  );
 }
 
 export function answerJson(response: ServerResponse, status: number, document: unknown): void {
@@ -41,7 +45,7 @@ export function answerFile(
   response: ServerResponse,
   file: PageFile,
 ): void {
-  response.setHeader('content-type', file.type);
-  if (!request.headers['accept-encoding']?.includes('gzip')) response.end(gunzipSync(file.packed));
-  else response.setHeader('content-encoding', 'gzip').end(file.packed);
+  response.setHeader('content-type', file.contentType);
+  if (!request.headers['accept-encoding']?.includes('gzip')) response.end(gunzipSync(file.gzipped));
+  else response.setHeader('content-encoding', 'gzip').end(file.gzipped);
 }

@@ -3,11 +3,11 @@
  * what is holding it up.
  */
 import type { MigrationStatus } from '../../api.ts';
-import { timeLeftMs } from '../../protocols/forecast/duration.ts';
+import { estimateTimeLeftMs } from '../../protocols/forecast/duration.ts';
 import { formatRate } from '../../util/units.ts';
 import { describeHold } from '../hold-text.ts';
 
-const STILL_MS = 10_000;
+const STALL_THRESHOLD_MS = 10_000;
 /**
  * A migration is reported as not converging once the dirty rate reaches this fraction of its
  * throughput.
@@ -19,10 +19,10 @@ const NOT_CONVERGING_FRACTION = 0.9;
  */
 const ESTIMATE_LOW_FACTOR = 0.6;
 const ESTIMATE_HIGH_FACTOR = 1.8;
-const LAST_STEPS_MS = 2000;
-const WAITS = new Set(['precopy', 'postcopy']);
+const SWITCHOVER_ALLOWANCE_MS = 2000;
+const COPYING_PHASES = new Set(['precopy', 'postcopy']);
 
-export interface MigrationStory {
+export interface MigrationSummary {
   readonly sentence: string;
   /**
    * The highest fraction of the VM's memory that has been up to date at the destination, from 0 to
@@ -33,29 +33,34 @@ export interface MigrationStory {
 }
 
 /** Tracks one migration across successive status samples. */
-export class MigrationStoryBuilder {
-  #leastBytes = Number.POSITIVE_INFINITY;
-  #seenBytes = -1;
-  #changedAtMs = 0;
+export class MigrationSummarizer {
+  #minRemainingBytes = Number.POSITIVE_INFINITY;
+  #lastProgressCount = -1;
+  #lastProgressAtMs = 0;
 
-  tell(migration: MigrationStatus, nowMs: number): MigrationStory {
-    const arrived = migration.ackedBytes + migration.zeroPages;
-    if (arrived !== this.#seenBytes) {
-      this.#seenBytes = arrived;
-      this.#changedAtMs = nowMs;
+  tell(migration: MigrationStatus, nowMs: number): MigrationSummary {
+    const progressCount = migration.ackedBytes + migration.zeroPages;
+    if (progressCount !== this.#lastProgressCount) {
+      this.#lastProgressCount = progressCount;
+      this.#lastProgressAtMs = nowMs;
     }
     // Before copying starts `remainingBytes` is 0, which must not be mistaken for being finished.
-    const isUnderWay = migration.round > 0 || (arrived > 0 && migration.remainingBytes > 0);
-    if (isUnderWay) this.#leastBytes = Math.min(this.#leastBytes, migration.remainingBytes);
-    const memory = Math.max(1, migration.totalBytes);
-    const share = Math.round(1000 * Math.max(0, 1 - this.#leastBytes / memory)) / 1000;
-    const endsInMs = endOf(migration);
+    const isUnderWay = migration.round > 0 || (progressCount > 0 && migration.remainingBytes > 0);
+    if (isUnderWay)
+      this.#minRemainingBytes = Math.min(this.#minRemainingBytes, migration.remainingBytes);
+    const memoryBytes = Math.max(1, migration.totalBytes);
+    const share = Math.round(1000 * Math.max(0, 1 - this.#minRemainingBytes / memoryBytes)) / 1000;
+    const endsInMs = estimateTimeLeft(migration);
     const sentence = this.#sentence(migration, endsInMs, nowMs);
     return { sentence, share: migration.phase === 'completed' ? 1 : share, endsInMs };
   }
 
-  #sentence(migration: MigrationStatus, ends: MigrationStory['endsInMs'], nowMs: number): string {
-    const { error, receipt, dirtyBytesPerSec: writes, goodputBytesPerSec: carries } = migration;
+  #sentence(
+    migration: MigrationStatus,
+    timeLeft: MigrationSummary['endsInMs'],
+    nowMs: number,
+  ): string {
+    const { error, receipt, dirtyBytesPerSec: dirtyRate, goodputBytesPerSec: goodput } = migration;
     if (error !== null) return [error.message, error.hint].filter((text) => text).join('. ');
     if (receipt !== null) {
       const seconds = (receipt.totalMs / 1000).toFixed(1);
@@ -64,22 +69,22 @@ export class MigrationStoryBuilder {
         : '';
       return `Migrated in ${seconds} s with ${Math.round(receipt.stoppedMs)} ms of downtime.${unverified}`;
     }
-    const isArrival = migration.side === 'destination';
-    if (isArrival && migration.phase === 'completed') return `Arrived from ${migration.from}.`;
+    const isDestination = migration.side === 'destination';
+    if (isDestination && migration.phase === 'completed') return `Arrived from ${migration.from}.`;
     if (migration.hold?.isHolding) return `${capitalize(describeHold(migration))}.`;
-    if (!WAITS.has(migration.phase)) return capitalize(migration.reason);
+    if (!COPYING_PHASES.has(migration.phase)) return capitalize(migration.reason);
     // Only the source host measures rates and progress, so the destination refers the user to it.
-    if (isArrival)
+    if (isDestination)
       return `${capitalize(migration.reason)}. The web UI of ${migration.from} shows the progress.`;
-    const stillMs = nowMs - this.#changedAtMs;
-    if (stillMs >= STILL_MS) {
-      return `No progress for ${Math.round(stillMs / 1000)} s: ${migration.reason}`;
+    const stalledMs = nowMs - this.#lastProgressAtMs;
+    if (stalledMs >= STALL_THRESHOLD_MS) {
+      return `No progress for ${Math.round(stalledMs / 1000)} s: ${migration.reason}`;
     }
-    if (migration.round > 1 && writes >= NOT_CONVERGING_FRACTION * carries) {
-      return `Does not converge: the guest writes ${formatRate(writes)}, the link carries ${formatRate(carries)}. ${capitalize(migration.reason)}`;
+    if (migration.round > 1 && dirtyRate >= NOT_CONVERGING_FRACTION * goodput) {
+      return `Does not converge: the guest writes ${formatRate(dirtyRate)}, the link carries ${formatRate(goodput)}. ${capitalize(migration.reason)}`;
     }
-    if (ends === null) return capitalize(migration.reason);
-    return `Ends in ${rounded(ends.low, Math.floor)} to ${rounded(ends.high, Math.ceil)} s.`;
+    if (timeLeft === null) return capitalize(migration.reason);
+    return `Ends in ${roundedSeconds(timeLeft.low, Math.floor)} to ${roundedSeconds(timeLeft.high, Math.ceil)} s.`;
   }
 }
 
@@ -87,20 +92,23 @@ export class MigrationStoryBuilder {
  * Estimates the time left. Null until the first round has measured the throughput and the dirty
  * rate, and when the migration does not converge.
  */
-function endOf(migration: MigrationStatus): MigrationStory['endsInMs'] {
+function estimateTimeLeft(migration: MigrationStatus): MigrationSummary['endsInMs'] {
   const {
     round,
     remainingBytes,
-    goodputBytesPerSec: carries,
-    dirtyBytesPerSec: writes,
+    goodputBytesPerSec: goodput,
+    dirtyBytesPerSec: dirtyRate,
   } = migration;
-  if (migration.phase !== 'precopy' || round < 1 || writes >= NOT_CONVERGING_FRACTION * carries)
+  if (migration.phase !== 'precopy' || round < 1 || dirtyRate >= NOT_CONVERGING_FRACTION * goodput)
     return null;
-  const ms = timeLeftMs(remainingBytes, carries, writes)?.high ?? 0;
-  return { low: ESTIMATE_LOW_FACTOR * ms, high: ESTIMATE_HIGH_FACTOR * ms + LAST_STEPS_MS };
+  const ms = estimateTimeLeftMs(remainingBytes, goodput, dirtyRate)?.high ?? 0;
+  return {
+    low: ESTIMATE_LOW_FACTOR * ms,
+    high: ESTIMATE_HIGH_FACTOR * ms + SWITCHOVER_ALLOWANCE_MS,
+  };
 }
 
-function rounded(ms: number, round: (value: number) => number): number {
+function roundedSeconds(ms: number, round: (value: number) => number): number {
   const seconds = ms / 1000;
   return seconds < 20 ? round(seconds) : round(seconds / 5) * 5;
 }

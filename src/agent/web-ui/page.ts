@@ -5,25 +5,25 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
-import type { GuestsOf } from '../inventory.ts';
-import { PageAccess, SESSION_LASTS_MS } from './access.ts';
-import { type PageAction, parseAction, perform, REQUIRED_PERMISSIONS } from './actions.ts';
+import type { FetchHostGuests } from '../inventory.ts';
+import { PageAccess, SESSION_TTL_MS } from './access.ts';
+import { type PageAction, parseAction, performAction, REQUIRED_PERMISSIONS } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
 import { readPageFiles } from './files.ts';
-import { History } from './history.ts';
-import { isOwnHost } from './host-check.ts';
-import { answerError, answerFile, answerJson, bodyOf, cookieOf, refuse } from './http.ts';
-import { LiveFeed, READERS_MAX } from './live-feed.ts';
+import { TrafficHistory } from './history.ts';
+import { isAllowedHostHeader } from './host-check.ts';
+import { answerError, answerFile, answerJson, answerRefusal, cookieOf, readBody } from './http.ts';
+import { FEED_CLIENTS_MAX, LiveFeed } from './live-feed.ts';
 import { VIEWS, Views } from './views.ts';
 
-const HEADERS = {
+const SECURITY_HEADERS = {
   'content-security-policy': "default-src 'self'; frame-ancestors 'none'; base-uri 'none'",
   'x-content-type-options': 'nosniff',
   'referrer-policy': 'no-referrer',
   'cache-control': 'no-store',
 } as const;
 
-const SESSION_CHECK_MS = 2_000;
+const SESSION_CHECK_INTERVAL_MS = 2_000;
 
 export interface PageOptions {
   /** Names under which operators reach this agent, besides its address and `localhost`. */
@@ -33,11 +33,11 @@ export interface PageOptions {
   /** The allowed actions. Without any, the web UI is read-only. */
   readonly actions?: readonly PageAction[] | undefined;
   /** Asks another host for its VMs. Without it, their state is unknown. */
-  readonly guestsOf?: GuestsOf;
+  readonly guestsOf?: FetchHostGuests;
   readonly logger?: Logger;
 }
 
-interface Exchange {
+interface HttpExchange {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   /**
@@ -50,10 +50,10 @@ interface Route {
   readonly method: 'GET' | 'POST';
   /** A public route needs no login, and so must not serve cluster data. */
   readonly isPublic?: true;
-  readonly serve: (exchange: Exchange) => void | Promise<void>;
+  readonly serve: (exchange: HttpExchange) => void | Promise<void>;
 }
 
-type Reader = (query: URLSearchParams) => unknown;
+type ViewReader = (query: URLSearchParams) => unknown;
 
 export class Page {
   readonly #node: DwcpNode;
@@ -63,22 +63,22 @@ export class Page {
    * The cookie's name includes the host id, because cookies ignore ports and two agents may share
    * an address.
    */
-  readonly #cookie: string;
-  readonly #history: History;
+  readonly #cookieName: string;
+  readonly #history: TrafficHistory;
   readonly #feed: LiveFeed;
   readonly #files = readPageFiles();
   /** The document of each view, by the view's name. */
-  readonly #readers: ReadonlyMap<string, Reader>;
+  readonly #viewReaders: ReadonlyMap<string, ViewReader>;
 
   constructor(node: DwcpNode, options: PageOptions) {
     const views = new Views(node, options.actions ?? [], options.guestsOf);
     this.#node = node;
     this.#options = options;
     this.#access = options.access ?? new PageAccess();
-    this.#cookie = `dwcp-${node.id}`;
-    this.#history = new History(node);
+    this.#cookieName = `dwcp-${node.id}`;
+    this.#history = new TrafficHistory(node);
     this.#feed = new LiveFeed(() => views.all(performance.now()));
-    this.#readers = new Map<string, Reader>([
+    this.#viewReaders = new Map<string, ViewReader>([
       ...VIEWS.map((view) => [view, () => views.list(view, performance.now())] as const),
       ['overview', () => views.list('group', performance.now())],
       ['history', () => this.#history.columns()],
@@ -95,7 +95,8 @@ export class Page {
   answer(request: IncomingMessage, response: ServerResponse): boolean {
     const route = this.#routeOf(request);
     if (route === null) return false;
-    for (const [header, value] of Object.entries(HEADERS)) response.setHeader(header, value);
+    for (const [header, value] of Object.entries(SECURITY_HEADERS))
+      response.setHeader(header, value);
     this.#guard(route, request, response).catch((error) => answerError(response, error));
     return true;
   }
@@ -112,9 +113,9 @@ export class Page {
       return { method: 'POST', isPublic: true, serve: (each) => this.#logIn(each) };
     if (path === '/actions') return { method: 'POST', serve: (each) => this.#act(each) };
     if (path === '/events') return { method: 'GET', serve: (each) => this.#stream(each) };
-    const read = this.#readers.get(path.slice(1).replace(/\.json$/, ''));
+    const read = this.#viewReaders.get(path.slice(1).replace(/\.json$/, ''));
     if (read && (path.endsWith('.json') || headers.accept?.startsWith('application/json'))) {
-      const serve = async ({ response }: Exchange) =>
+      const serve = async ({ response }: HttpExchange) =>
         answerJson(response, 200, await read(new URLSearchParams(query)));
       return { method: 'GET', serve };
     }
@@ -131,42 +132,43 @@ export class Page {
   async #guard(route: Route, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { headers, socket } = request;
     const method = request.method === 'HEAD' ? 'GET' : request.method;
-    if (!isOwnHost(headers.host, socket.localAddress, this.#options.hosts ?? [])) {
-      return refuse(
+    if (!isAllowedHostHeader(headers.host, socket.localAddress, this.#options.hosts ?? [])) {
+      return answerRefusal(
         response,
         400,
         "Use the agent's IP address, or add this host name to metrics.hosts.",
       );
     }
-    if (method !== route.method) return refuse(response, 405, `Only ${route.method} works here.`);
+    if (method !== route.method)
+      return answerRefusal(response, 405, `Only ${route.method} works here.`);
     if (method === 'POST' && isCrossOrigin(headers)) {
-      return refuse(response, 403, 'Cross-origin requests are refused.');
+      return answerRefusal(response, 403, 'Cross-origin requests are refused.');
     }
-    const operator = this.#access.operatorOf(cookieOf(request, this.#cookie));
+    const operator = this.#access.operatorOf(cookieOf(request, this.#cookieName));
     if (operator === null && !route.isPublic) {
-      return refuse(response, 401, 'Run "dwcp ui", and open the link that it prints.');
+      return answerRefusal(response, 401, 'Run "dwcp ui", and open the link that it prints.');
     }
     await route.serve({ request, response, operator: operator ?? '' });
   }
 
-  async #logIn({ request, response }: Exchange): Promise<void> {
-    const session = this.#access.enter(await bodyOf(request));
+  async #logIn({ request, response }: HttpExchange): Promise<void> {
+    const session = this.#access.enter(await readBody(request));
     if (session === null)
-      return refuse(
+      return answerRefusal(
         response,
         401,
         'This link was already used or has expired. Get a new one with "dwcp ui".',
       );
-    const lasts = `Max-Age=${SESSION_LASTS_MS / 1000}`;
-    const value = `${this.#cookie}=${session}; HttpOnly; SameSite=Strict; Path=/; ${lasts}`;
+    const maxAge = `Max-Age=${SESSION_TTL_MS / 1000}`;
+    const value = `${this.#cookieName}=${session}; HttpOnly; SameSite=Strict; Path=/; ${maxAge}`;
     response.writeHead(204, { 'set-cookie': value }).end();
   }
 
-  async #act({ request, response, operator }: Exchange): Promise<void> {
+  async #act({ request, response, operator }: HttpExchange): Promise<void> {
     const { actions = [], logger } = this.#options;
-    const action = parseAction(await bodyOf(request));
+    const action = parseAction(await readBody(request));
     if (!actions.includes(REQUIRED_PERMISSIONS[action.type])) {
-      return refuse(
+      return answerRefusal(
         response,
         403,
         `To allow this, add "${REQUIRED_PERMISSIONS[action.type]}" to page.actions on ${this.#node.id}.`,
@@ -176,17 +178,21 @@ export class Page {
       { audit: 'page', operator, wish: action },
       'an operator used an action of the web UI',
     );
-    answerJson(response, 202, await perform(this.#node, action, operator));
+    answerJson(response, 202, await performAction(this.#node, action, operator));
   }
 
-  #stream({ request, response }: Exchange): void {
+  #stream({ request, response }: HttpExchange): void {
     if (!this.#feed.connect(response, request.headers['last-event-id'] as string | undefined)) {
-      return refuse(response, 503, `${READERS_MAX} browser tabs are connected already. Close one.`);
+      return answerRefusal(
+        response,
+        503,
+        `${FEED_CLIENTS_MAX} browser tabs are connected already. Close one.`,
+      );
     }
     // A stream is one long request, and must not outlive its session.
-    const session = cookieOf(request, this.#cookie);
-    const check = (): unknown => this.#access.operatorOf(session) ?? response.destroy();
-    const timer = setInterval(check, SESSION_CHECK_MS).unref();
+    const session = cookieOf(request, this.#cookieName);
+    const closeIfExpired = (): unknown => this.#access.operatorOf(session) ?? response.destroy();
+    const timer = setInterval(closeIfExpired, SESSION_CHECK_INTERVAL_MS).unref();
     response.once('close', () => clearInterval(timer));
   }
 }

@@ -1,9 +1,14 @@
 /** The data behind the web UI. Each view is a list of documents with stable names. */
 import type { DwcpNode, GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
 import { healthOf } from '../health.ts';
-import { clusterVms, collectReports, type GuestsOf, type HostReports } from '../inventory.ts';
+import {
+  clusterVms,
+  collectHostReports,
+  type FetchHostGuests,
+  type HostReports,
+} from '../inventory.ts';
 import type { PageAction } from './actions.ts';
-import { type MigrationStory, MigrationStoryBuilder } from './migration-story.ts';
+import { MigrationSummarizer, type MigrationSummary } from './migration-story.ts';
 
 export const VIEWS = ['moves', 'vms', 'inventory', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];
@@ -11,7 +16,7 @@ export type View = (typeof VIEWS)[number];
 /** The JSON objects that the web UI displays, keyed by `view/name`. */
 export type Documents = ReadonlyMap<string, object>;
 
-const FINAL_STATES: ReadonlySet<string> = new Set([
+const FINAL_PHASES: ReadonlySet<string> = new Set([
   'completed',
   'failed',
   'cancelled',
@@ -20,20 +25,20 @@ const FINAL_STATES: ReadonlySet<string> = new Set([
 /** How many of the most recently finished migrations are shown. */
 const ENDED_MIGRATIONS_MAX = 100;
 /** How often other hosts are asked for their VMs, while somebody looks. */
-const REPORTS_EVERY_MS = 1_000;
+const HOST_REPORT_INTERVAL_MS = 1_000;
 
 export class Views {
   readonly #node: DwcpNode;
   readonly #actions: readonly PageAction[];
-  #tellers = new Map<string, MigrationStoryBuilder>();
-  readonly #guestsOf: GuestsOf;
-  #reports: HostReports = { guests: new Map(), defined: [] };
-  #askAgainMs = 0;
+  #summarizers = new Map<string, MigrationSummarizer>();
+  readonly #guestsOf: FetchHostGuests;
+  #hostReports: HostReports = { guests: new Map(), defined: [] };
+  #nextReportAtMs = 0;
 
   constructor(
     node: DwcpNode,
     actions: readonly PageAction[],
-    guestsOf: GuestsOf = () => Promise.reject(),
+    guestsOf: FetchHostGuests = () => Promise.reject(),
   ) {
     this.#guestsOf = guestsOf;
     this.#actions = actions;
@@ -61,16 +66,16 @@ export class Views {
 
   #migrationDocuments(nowMs: number): readonly (readonly [string, object])[] {
     const all = this.#node.migrations();
-    const running = all.filter(({ phase }) => !FINAL_STATES.has(phase));
-    const ended = all.filter(({ phase }) => FINAL_STATES.has(phase)).slice(-ENDED_MIGRATIONS_MAX);
-    const tellers = new Map<string, MigrationStoryBuilder>();
+    const running = all.filter(({ phase }) => !FINAL_PHASES.has(phase));
+    const ended = all.filter(({ phase }) => FINAL_PHASES.has(phase)).slice(-ENDED_MIGRATIONS_MAX);
+    const summarizers = new Map<string, MigrationSummarizer>();
     const migrations = [...running, ...ended.reverse()].map((migration) => {
       const name = `${migration.migrationId}-${migration.side}`;
-      const teller = this.#tellers.get(name) ?? new MigrationStoryBuilder();
-      tellers.set(name, teller);
-      return [name, migrationDocument(migration, teller.tell(migration, nowMs))] as const;
+      const summarizer = this.#summarizers.get(name) ?? new MigrationSummarizer();
+      summarizers.set(name, summarizer);
+      return [name, migrationDocument(migration, summarizer.tell(migration, nowMs))] as const;
     });
-    this.#tellers = tellers;
+    this.#summarizers = summarizers;
     return migrations;
   }
 
@@ -82,22 +87,22 @@ export class Views {
       return [vm, { vm, owner, epoch, movingTo, ...guestFields(guest) }] as const;
     });
     // A VM may exist on this host before the replicated log lists it.
-    const others = [...localGuests.values()].map((guest) => {
+    const unloggedVms = [...localGuests.values()].map((guest) => {
       const { name: vm, epoch } = guest;
       return [vm, { vm, owner: null, epoch, movingTo: null, ...guestFields(guest) }] as const;
     });
-    return [...owned, ...others];
+    return [...owned, ...unloggedVms];
   }
 
   #inventory(nowMs: number): readonly (readonly [string, object])[] {
-    if (nowMs >= this.#askAgainMs) {
-      this.#askAgainMs = Number.POSITIVE_INFINITY;
-      void collectReports(this.#node, this.#guestsOf).then((reports) => {
-        this.#reports = reports;
-        this.#askAgainMs = nowMs + REPORTS_EVERY_MS;
+    if (nowMs >= this.#nextReportAtMs) {
+      this.#nextReportAtMs = Number.POSITIVE_INFINITY;
+      void collectHostReports(this.#node, this.#guestsOf).then((reports) => {
+        this.#hostReports = reports;
+        this.#nextReportAtMs = nowMs + HOST_REPORT_INTERVAL_MS;
       });
     }
-    return clusterVms(this.#node, this.#reports).map((vm) => [vm.name, vm]);
+    return clusterVms(this.#node, this.#hostReports).map((vm) => [vm.name, vm]);
   }
 
   #hosts(): readonly (readonly [string, object])[] {
@@ -126,7 +131,7 @@ export class Views {
   }
 }
 
-function migrationDocument(migration: MigrationStatus, story: MigrationStory): object {
+function migrationDocument(migration: MigrationStatus, summary: MigrationSummary): object {
   const { migrationId, guest, from, to, side, phase, round, reason, error } = migration;
   const { remainingBytes, totalBytes, dirtyBytesPerSec, goodputBytesPerSec, maxBandwidth } =
     migration;
@@ -139,7 +144,7 @@ function migrationDocument(migration: MigrationStatus, story: MigrationStory): o
     phase,
     round,
     reason,
-    ...story,
+    ...summary,
     remainingBytes,
     totalBytes,
     dirtyBytesPerSec,

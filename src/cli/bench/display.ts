@@ -2,27 +2,27 @@
 import { Presets, SingleBar } from 'cli-progress';
 
 export interface BenchDisplay {
-  readonly line: (text: string) => void;
-  readonly share: (what: string, share: number) => void;
+  readonly printLine: (text: string) => void;
+  readonly showProgress: (what: string, share: number) => void;
   readonly stop: () => void;
 }
 
-export function showShares(): BenchDisplay {
+export function createBenchDisplay(): BenchDisplay {
   const line = (text: string): void => {
     process.stderr.write(`${text}\n`);
   };
-  if (!process.stderr.isTTY) return { line, share: () => {}, stop: () => {} };
+  if (!process.stderr.isTTY) return { printLine: line, showProgress: () => {}, stop: () => {} };
   let bar: SingleBar | null = null;
   const stop = (): void => {
     bar?.stop();
     bar = null;
   };
   return {
-    line: (text) => {
+    printLine: (text) => {
       stop();
       line(text);
     },
-    share: (what, share) => {
+    showProgress: (what, share) => {
       bar ??= startProgressBar();
       bar.update(Math.floor(100 * share), { what });
     },

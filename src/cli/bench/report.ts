@@ -9,7 +9,7 @@ import { runReport } from '../../../bench/report/run.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readText, writeText } from '../files.ts';
 import { type JsonOption, printResult } from '../output.ts';
-import { showShares } from './display.ts';
+import { createBenchDisplay } from './display.ts';
 import { overviewText, reportText } from './report-text.ts';
 
 export interface ReportOptions extends JsonOption {
@@ -24,27 +24,27 @@ export interface ReportOptions extends JsonOption {
 export async function printReport(options: ReportOptions): Promise<void> {
   const { html, from } = options;
   const read = (file: string): Report => parseReport(readText(file), file);
-  const old = options.compare === undefined ? null : read(options.compare);
-  const report = from === undefined ? await measure(options) : read(from);
-  const comparison = old && compare(old, report);
+  const baseline = options.compare === undefined ? null : read(options.compare);
+  const report = from === undefined ? await runBenchmarks(options) : read(from);
+  const comparison = baseline && compare(baseline, report);
   const text = (html === undefined ? reportText : overviewText)(report, comparison);
   printResult(options, { ...report, comparison, notMeasuredHere: PUBLISHED }, text);
   if (html !== undefined) writeText(html, reportHtml(report, comparison));
   const hasFailed = report.sections.some(({ error }) => error !== null);
-  const isWorse = comparison?.changes.some(({ verdict }) => verdict === 'worse');
-  if (hasFailed || isWorse) process.exitCode = 1;
+  const hasRegression = comparison?.changes.some(({ verdict }) => verdict === 'worse');
+  if (hasFailed || hasRegression) process.exitCode = 1;
 }
 
-async function measure({ only, quick, html }: ReportOptions): Promise<Report> {
+async function runBenchmarks({ only, quick, html }: ReportOptions): Promise<Report> {
   const { benches } = await import('../../../bench/registry.ts');
   const entries = entriesOf(only?.split(',') ?? []);
-  const unknown = entries.find(({ bench }) => !benches.has(bench));
-  if (unknown !== undefined) {
-    throw new DwcpError('ERR_DWCP_USAGE', `no group or benchmark "${unknown.bench}"`, {
+  const unknownEntry = entries.find(({ bench }) => !benches.has(bench));
+  if (unknownEntry !== undefined) {
+    throw new DwcpError('ERR_DWCP_USAGE', `no group or benchmark "${unknownEntry.bench}"`, {
       hint: `The groups are: ${GROUPS.join(', ')}. "dwcp bench list" names the benchmarks.`,
     });
   }
   if (html !== undefined) writeText(html, '', 'a');
-  const { line: onProgress, share: onShare, stop } = showShares();
+  const { printLine: onProgress, showProgress: onShare, stop } = createBenchDisplay();
   return runReport(entries, { quick: quick === true, onProgress, onShare }).finally(stop);
 }

@@ -3,7 +3,7 @@
  * after it exits.
  */
 import type { Command } from 'commander';
-import { CONFIG_DEFAULTS, configFileOf } from '../../agent/config-file.ts';
+import { CONFIG_DEFAULT_HELP, requireConfigFile } from '../../agent/config-file.ts';
 import { type Library, loadLibrary } from '../library.ts';
 import { addCommand, type JsonOption } from '../output.ts';
 
@@ -21,9 +21,9 @@ export function addAgentCommand(
     'run the agent of this host in the foreground; VMs keep running when it exits',
     'dwcp agent --config agent.yaml',
   )
-    .option('--config <file>', `YAML configuration (${CONFIG_DEFAULTS})`)
+    .option('--config <file>', `YAML configuration (${CONFIG_DEFAULT_HELP})`)
     .action(async (options: Partial<AgentOptions>) => {
-      const config = configFileOf(options.config);
+      const config = requireConfigFile(options.config);
       const { runInForeground } = await import('../foreground-agent.ts');
       await runInForeground({ ...options, config }, load);
     });

@@ -1,7 +1,7 @@
 /** `dwcp bench`: benchmarks live in `bench/` and are loaded only when asked for. */
 import { type Command, Option } from 'commander';
 import { DwcpError } from '../../util/errors.ts';
-import { showShares } from '../bench/display.ts';
+import { createBenchDisplay } from '../bench/display.ts';
 import type { ReportOptions } from '../bench/report.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -28,7 +28,7 @@ export function addBenchCommand(program: Command): void {
       ).conflicts(['only', 'quick']),
     )
     .action(async (name: string, options: BenchCommandOptions) => {
-      refuseForeignOptions(name, options);
+      refuseInapplicableOptions(name, options);
       if (name === 'report') {
         const { printReport } = await import('../bench/report.ts');
         return printReport(options);
@@ -49,18 +49,18 @@ export function addBenchCommand(program: Command): void {
           hint: `There are: ${[...benches.keys()].join(', ')}.`,
         });
       }
-      const settings = settingsOf(options.set ?? []);
+      const settings = parseSettings(options.set ?? []);
       if (settings.size > 0 && bench.takesSettings !== true) {
         throw new DwcpError('ERR_DWCP_USAGE', `the benchmark "${name}" takes no --set`, {
           hint: 'Run it without --set.',
         });
       }
-      const display = showShares();
+      const display = createBenchDisplay();
       const document = await bench
         .run({
           quick: options.quick === true,
-          onProgress: display.line,
-          onShare: display.share,
+          onProgress: display.printLine,
+          onShare: display.showProgress,
           settings,
         })
         .finally(display.stop);
@@ -68,16 +68,16 @@ export function addBenchCommand(program: Command): void {
     });
 }
 
-function refuseForeignOptions(name: string, options: BenchCommandOptions): void {
-  const foreign = name === 'report' ? ['set'] : ['only', 'html', 'compare', 'from'];
-  const foreignOption = foreign.find((option) => option in options);
-  if (foreignOption === undefined) return;
-  throw new DwcpError('ERR_DWCP_USAGE', `"bench ${name}" takes no --${foreignOption}`, {
+function refuseInapplicableOptions(name: string, options: BenchCommandOptions): void {
+  const inapplicable = name === 'report' ? ['set'] : ['only', 'html', 'compare', 'from'];
+  const inapplicableOption = inapplicable.find((option) => option in options);
+  if (inapplicableOption === undefined) return;
+  throw new DwcpError('ERR_DWCP_USAGE', `"bench ${name}" takes no --${inapplicableOption}`, {
     hint: '--set is for a single benchmark, and the other options are for a report: dwcp bench report --only NAME',
   });
 }
 
-function settingsOf(args: readonly string[]): ReadonlyMap<string, string> {
+function parseSettings(args: readonly string[]): ReadonlyMap<string, string> {
   return new Map(
     args.map((arg) => {
       const at = arg.indexOf('=');

@@ -3,7 +3,7 @@
  * contacting or starting an agent.
  */
 import type { Command } from 'commander';
-import { configFileOf } from '../../agent/config-file.ts';
+import { requireConfigFile } from '../../agent/config-file.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 
 export function addConfigCommands(program: Command): void {
@@ -14,18 +14,21 @@ export function addConfigCommands(program: Command): void {
     'check [file]',
     'validate the keys, certificates and flags file; safe while the agent runs',
     'dwcp config check agent.yaml',
-  ).action(check);
+  ).action(runConfigCheck);
   addCommand(
     config,
     'show [file]',
     'print the effective configuration, including defaults and DWCP_ variables',
     'dwcp config show agent.yaml',
-  ).action(show);
+  ).action(runConfigShow);
 }
 
-async function check(pathArgument: string | undefined, options: JsonOption): Promise<void> {
-  const file = configFileOf(pathArgument);
-  const { config, overrides } = await load(file);
+async function runConfigCheck(
+  pathArgument: string | undefined,
+  options: JsonOption,
+): Promise<void> {
+  const file = requireConfigFile(pathArgument);
+  const { config, overrides } = await loadWithOverrides(file);
   const { checkConfig } = await import('../../agent/config-check.ts');
   const warnings = checkConfig(config);
   const lines = [
@@ -36,9 +39,9 @@ async function check(pathArgument: string | undefined, options: JsonOption): Pro
   printResult(options, { file, node: config.id, overrides, warnings }, lines.join('\n'));
 }
 
-async function show(pathArgument: string | undefined, options: JsonOption): Promise<void> {
-  const file = configFileOf(pathArgument);
-  const { config, overrides } = await load(file);
+async function runConfigShow(pathArgument: string | undefined, options: JsonOption): Promise<void> {
+  const file = requireConfigFile(pathArgument);
+  const { config, overrides } = await loadWithOverrides(file);
   const { stringify } = await import('yaml');
   const notes = overrides.map((name) => `# ${name} overrides the file`);
   const { hideSecrets } = await import('../../system/fencing-command.ts');
@@ -46,7 +49,7 @@ async function show(pathArgument: string | undefined, options: JsonOption): Prom
   printResult(options, redactedConfig, [...notes, stringify(redactedConfig).trimEnd()].join('\n'));
 }
 
-async function load(file: string) {
-  const { loadAgentConfig, overridesIn } = await import('../../agent/config.ts');
-  return { config: loadAgentConfig(file), overrides: overridesIn(process.env) };
+async function loadWithOverrides(file: string) {
+  const { loadAgentConfig, overridingVariables } = await import('../../agent/config.ts');
+  return { config: loadAgentConfig(file), overrides: overridingVariables(process.env) };
 }

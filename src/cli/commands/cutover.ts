@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { follow } from '../follow-plan.ts';
+import { followPlan } from '../follow-plan.ts';
 import { addCommand } from '../output.ts';
 import { printReceipt, withProgress } from './migrate.ts';
 
@@ -14,7 +14,7 @@ export function addCutoverCommand(program: Command): void {
   addConnectionOptions(command).action((id: string, options: ConnectionOptions) =>
     withAgent(options, async (client) => {
       const isPlan = (await client.plans()).some((plan) => plan.id === id);
-      if (isPlan) return follow(client, options, await client.cutoverPlan(id));
+      if (isPlan) return followPlan(client, options, await client.cutoverPlan(id));
       printReceipt(await withProgress(options, (show) => client.cutover(id, show)), options);
     }),
   );

@@ -20,10 +20,10 @@ export function addDoctorCommand(program: Command): void {
     .option('--socket <path>', "with --libvirt: libvirtd's socket, if it is not the usual one")
     .action(async (options: DoctorOptions) => {
       const { thisHost } = await import('../doctor/host.ts');
-      const { examine, examineLibvirt, formatReport } = await import('../doctor/report.ts');
+      const { examineHost, examineLibvirt, formatReport } = await import('../doctor/report.ts');
       const report = options.libvirt
         ? examineLibvirt(thisHost(), options.socket)
-        : examine(thisHost(), { dataDir: options.dataDir });
+        : examineHost(thisHost(), { dataDir: options.dataDir });
       printResult(options, report, formatReport(report));
       if (!report.ok) process.exitCode = 1;
     });

@@ -96,7 +96,7 @@ function addDataDirectoryOptions(command: Command): Command {
     .option('--data-dir <directory>', 'the data directory itself');
 }
 
-interface NamedText {
+interface EvidenceRecord {
   readonly name: string;
   readonly text: string;
 }
@@ -108,7 +108,7 @@ interface NamedText {
 async function readEvidenceRecords({
   config,
   dataDir,
-}: DataDirectoryOptions): Promise<readonly NamedText[]> {
+}: DataDirectoryOptions): Promise<readonly EvidenceRecord[]> {
   const file = findConfigFile(config);
   const directory = dataDir ?? (file === null ? null : (await loadConfig(file)).dataDir);
   if (directory === null || !existsSync(directory)) {

@@ -39,7 +39,7 @@ function addListCommand(group: Command): void {
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const members = await withAgent(options, (client) => client.groupMembers());
-    printResult(options, members, describe(members));
+    printResult(options, members, formatMemberTable(members));
   });
 }
 
@@ -53,11 +53,11 @@ function addChangeCommands(group: Command): void {
   add.option('--witness', 'it only votes, and takes no VMs');
   addConnectionOptions(add).action(
     async (host: string, options: ConnectionOptions & { readonly witness?: true }) => {
-      if (!options.witness) return change(options, { type: 'add', host });
+      if (!options.witness) return applyGroupChange(options, { type: 'add', host });
       const members = await withAgent(options, (client) =>
         client.recovery({ type: 'addWitness', host }),
       );
-      printResult(options, members, describe(members));
+      printResult(options, members, formatMemberTable(members));
     },
   );
   const remove = addCommand(
@@ -67,7 +67,11 @@ function addChangeCommands(group: Command): void {
     'dwcp group remove host-c --config agent.yaml',
   ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
   addConnectionOptions(remove).action((host: string, options: RemovalOptions) =>
-    change(options, { type: 'remove', host, hostIsFenced: options.hostIsFenced === true }),
+    applyGroupChange(options, {
+      type: 'remove',
+      host,
+      hostIsFenced: options.hostIsFenced === true,
+    }),
   );
   const replace = addCommand(
     group,
@@ -77,7 +81,7 @@ function addChangeCommands(group: Command): void {
   ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
   addConnectionOptions(replace).action(
     (host: string, replacement: string, options: RemovalOptions) =>
-      change(options, {
+      applyGroupChange(options, {
         type: 'replace',
         host,
         by: replacement,
@@ -102,7 +106,7 @@ function addConsensusCommands(group: Command): void {
     .option('--why <text>', 'a reason, shown by "dwcp status" on every host');
   addConnectionOptions(consensus).action(
     (engine: 'raft' | 'pbft' | undefined, options: ConnectionOptions & { readonly why?: string }) =>
-      showConsensusAfter(
+      changeAndShowConsensus(
         options,
         engine === undefined ? null : { type: 'consensus', engine, why: options.why ?? '' },
       ),
@@ -114,7 +118,7 @@ function addConsensusCommands(group: Command): void {
     'dwcp group withdraw --config agent.yaml',
   );
   addConnectionOptions(withdraw).action((options: ConnectionOptions) =>
-    showConsensusAfter(options, { type: 'withdraw' }),
+    changeAndShowConsensus(options, { type: 'withdraw' }),
   );
 }
 
@@ -140,7 +144,7 @@ function addVouchCommand(group: Command): void {
   );
 }
 
-async function showConsensusAfter(
+async function changeAndShowConsensus(
   options: ConnectionOptions,
   requestedChange: GroupChange | null,
 ): Promise<void> {
@@ -155,12 +159,15 @@ async function showConsensusAfter(
   );
 }
 
-async function change(options: ConnectionOptions, requestedChange: GroupChange): Promise<void> {
+async function applyGroupChange(
+  options: ConnectionOptions,
+  requestedChange: GroupChange,
+): Promise<void> {
   const members = await withAgent(options, (client) => client.changeGroup(requestedChange));
-  printResult(options, members, describe(members));
+  printResult(options, members, formatMemberTable(members));
 }
 
-export function describe(members: readonly GroupMember[]): string {
+export function formatMemberTable(members: readonly GroupMember[]): string {
   const rows = members.map(
     ({ host, vote, address, connected, health, vms, isOlder, isWitness }) => [
       host,

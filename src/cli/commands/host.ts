@@ -10,7 +10,7 @@ import { validateInput } from '../../util/input/validator.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
-import { describe } from './group.ts';
+import { formatMemberTable } from './group.ts';
 import { addMaintenanceCommands } from './placement/maintenance.ts';
 import { addHostRecoveryCommands } from './recovery.ts';
 
@@ -39,9 +39,9 @@ export function addHostCommands(program: Command): void {
     'dwcp host join 10.0.0.1:7000 --config agent.yaml',
   );
   addConnectionOptions(join).action(async (text: string, options: ConnectionOptions) => {
-    const other = validateInput(address, 'the address', text);
-    const members = await withAgent(options, (client) => client.joinGroup(other));
-    printResult(options, members, describe(members));
+    const memberAddress = validateInput(address, 'the address', text);
+    const members = await withAgent(options, (client) => client.joinGroup(memberAddress));
+    printResult(options, members, formatMemberTable(members));
   });
   const leave = addCommand(
     host,
@@ -67,22 +67,22 @@ export function addHostCommands(program: Command): void {
   );
   addConnectionOptions(list).action(async (options: ConnectionOptions) => {
     const members = await withAgent(options, (client) => client.groupMembers());
-    printResult(options, members, formatTable(COLUMNS, members.map(rowOf)));
+    printResult(options, members, formatTable(COLUMNS, members.map(hostRow)));
   });
 }
 
-function rowOf({
+function hostRow({
   host,
   vote,
   health,
-  address: listens,
+  address: listenAddress,
   vms,
   record,
   isDrained,
   isWitness,
   isOlder,
 }: GroupMember): readonly string[] {
-  const logged = [
+  const memberCells = [
     host,
     vote,
     [
@@ -92,13 +92,13 @@ function rowOf({
       ...(isWitness ? ['witness'] : []),
       ...(isOlder ? ['older release'] : []),
     ].join(', '),
-    listens ?? '-',
+    listenAddress ?? '-',
     `${vms.length}`,
   ];
-  if (!record) return COLUMNS.map((_, column) => logged[column] ?? '-');
+  if (!record) return COLUMNS.map((_, column) => memberCells[column] ?? '-');
   const labels = Object.entries(record.labels).map(([key, value]) => `${key}=${value}`);
   return [
-    ...logged,
+    ...memberCells,
     `${formatBytes(record.roomBytes)} of ${formatBytes(record.memoryBytes)}`,
     `${record.load.toFixed(1)} of ${record.processors}`,
     record.versions['dwcp'] ?? '-',

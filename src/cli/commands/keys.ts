@@ -5,9 +5,9 @@ import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
 import { withAuthorityLock } from '../../identity/authority-lock.ts';
 import { loadAuthority, saveAuthority, saveNode } from '../../identity/files.ts';
-import { LIST_DAYS, LIST_DAYS_MAX } from '../../identity/list-days.ts';
+import { CRL_VALIDITY_DAYS, CRL_VALIDITY_DAYS_MAX } from '../../identity/list-days.ts';
 import { checkNodeId } from '../../identity/node-id.ts';
-import type { ListReceipt } from '../../identity/revocation-signing.ts';
+import type { CrlSigningReceipt } from '../../identity/revocation-signing.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 
@@ -22,7 +22,7 @@ interface RevokeOptions extends JsonOption {
   readonly days: string;
 }
 
-const DIRECTORY = './dwcp-keys';
+const DEFAULT_CA_DIRECTORY = './dwcp-keys';
 
 export function addKeysCommands(program: Command): void {
   const keys = program
@@ -35,12 +35,12 @@ export function addKeysCommands(program: Command): void {
     'create the certificate authority (CA)',
     'dwcp keys init --dir ./dwcp-keys',
   )
-    .option('--dir <directory>', 'the CA directory', DIRECTORY)
+    .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
     .action(async (options: KeysOptions) => {
       const { createAuthority } = await import('../../identity/authority.ts');
-      const { signList } = await import('../../identity/revocation-signing.ts');
+      const { signNextCrl } = await import('../../identity/revocation-signing.ts');
       saveAuthority(options.dir, await createAuthority());
-      const { crlFile } = await signList(options.dir, []);
+      const { crlFile } = await signNextCrl(options.dir, []);
       const certificate = join(options.dir, 'ca.pem');
       const key = join(options.dir, 'ca.key.pem');
       printResult(
@@ -55,7 +55,7 @@ export function addKeysCommands(program: Command): void {
     'issue a key and certificate for a host or an operator',
     'dwcp keys issue host-a --dir ./dwcp-keys --out ./host-a',
   )
-    .option('--dir <directory>', 'the CA directory', DIRECTORY)
+    .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
     .option('--out <directory>', 'output directory (default: NODE inside the CA directory)')
     .action(async (node: string, options: KeysOptions) => {
       const { issueNode } = await import('../../identity/authority.ts');
@@ -69,27 +69,27 @@ export function addKeysCommands(program: Command): void {
 }
 
 function addRevocationCommands(keys: Command): void {
-  const days = `days for which the CRL is valid, 1 to ${LIST_DAYS_MAX}`;
+  const days = `days for which the CRL is valid, 1 to ${CRL_VALIDITY_DAYS_MAX}`;
   addCommand(
     keys,
     'revoke <node>',
     'revoke the certificates of a host or an operator, and sign a new CRL',
     'dwcp keys revoke host-a --dir ./dwcp-keys',
   )
-    .option('--dir <directory>', 'the CA directory', DIRECTORY)
+    .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
     .option('--serial <number>', 'revoke only this serial number, as openssl prints it')
-    .option('--days <days>', days, `${LIST_DAYS}`)
+    .option('--days <days>', days, `${CRL_VALIDITY_DAYS}`)
     .action(async (node: string, options: RevokeOptions) => {
-      const { signList } = await import('../../identity/revocation-signing.ts');
+      const { signNextCrl } = await import('../../identity/revocation-signing.ts');
       checkNodeId(node);
-      const list = await withAuthorityLock(options.dir, async () =>
-        signList(options.dir, await serialsOf(node, options), daysOf(options)),
+      const crlReceipt = await withAuthorityLock(options.dir, async () =>
+        signNextCrl(options.dir, await serialsToRevoke(node, options), parseCrlDays(options)),
       );
       const what =
-        list.added.length === 0
+        crlReceipt.added.length === 0
           ? `the certificates of ${node} were already revoked`
-          : `revoked certificates of ${node}: ${list.added.join(', ')}`;
-      printResult(options, list, `${what}\n${describeCrlReceipt(list)}`);
+          : `revoked certificates of ${node}: ${crlReceipt.added.join(', ')}`;
+      printResult(options, crlReceipt, `${what}\n${describeCrlReceipt(crlReceipt)}`);
     });
   addCommand(
     keys,
@@ -97,26 +97,29 @@ function addRevocationCommands(keys: Command): void {
     'renew the certificate revocation list (CRL) before it expires',
     'dwcp keys crl --dir ./dwcp-keys',
   )
-    .option('--dir <directory>', 'the CA directory', DIRECTORY)
-    .option('--days <days>', days, `${LIST_DAYS}`)
+    .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
+    .option('--days <days>', days, `${CRL_VALIDITY_DAYS}`)
     .action(async (options: RevokeOptions) => {
-      const { signList } = await import('../../identity/revocation-signing.ts');
-      const list = await withAuthorityLock(options.dir, () =>
-        signList(options.dir, [], daysOf(options)),
+      const { signNextCrl } = await import('../../identity/revocation-signing.ts');
+      const crlReceipt = await withAuthorityLock(options.dir, () =>
+        signNextCrl(options.dir, [], parseCrlDays(options)),
       );
-      printResult(options, list, describeCrlReceipt(list));
+      printResult(options, crlReceipt, describeCrlReceipt(crlReceipt));
     });
 }
 
-async function serialsOf(node: string, { dir, serial }: RevokeOptions): Promise<readonly string[]> {
+async function serialsToRevoke(
+  node: string,
+  { dir, serial }: RevokeOptions,
+): Promise<readonly string[]> {
   if (serial !== undefined) {
     if (serial.length <= 64 && /^[0-9a-f:]*[1-9a-f][0-9a-f:]*$/i.test(serial)) return [serial];
     throw new DwcpError('ERR_DWCP_USAGE', `"${serial}" is not a certificate serial number`, {
       hint: 'Use the hexadecimal digits that "openssl x509 -noout -serial" prints.',
     });
   }
-  const { issuedTo } = await import('../../identity/revocation-signing.ts');
-  const serials = issuedTo(dir, node);
+  const { serialsIssuedTo } = await import('../../identity/revocation-signing.ts');
+  const serials = serialsIssuedTo(dir, node);
   if (serials.length > 0) return serials;
   throw new DwcpError(
     'ERR_DWCP_IDENTITY',
@@ -127,16 +130,16 @@ async function serialsOf(node: string, { dir, serial }: RevokeOptions): Promise<
   );
 }
 
-function daysOf({ days }: RevokeOptions): number {
+function parseCrlDays({ days }: RevokeOptions): number {
   const count = Number(days);
-  if (Number.isInteger(count) && count >= 1 && count <= LIST_DAYS_MAX) return count;
+  if (Number.isInteger(count) && count >= 1 && count <= CRL_VALIDITY_DAYS_MAX) return count;
   throw new DwcpError('ERR_DWCP_USAGE', `--days cannot be "${days}"`, {
-    hint: `Use a whole number from 1 to ${LIST_DAYS_MAX}: the days for which the certificate revocation list stays valid.`,
+    hint: `Use a whole number from 1 to ${CRL_VALIDITY_DAYS_MAX}: the days for which the certificate revocation list stays valid.`,
   });
 }
 
-function describeCrlReceipt({ crlFile, number, revoked, goodUntil }: ListReceipt): string {
+function describeCrlReceipt({ crlFile, number, revoked, goodUntil }: CrlSigningReceipt): string {
   const what = `CRL ${number} with ${revoked} revoked, valid until ${goodUntil.slice(0, 10)}`;
-  const isOnline = existsSync(join(dirname(crlFile), 'hosts'));
-  return `${crlFile}: ${what}; ${isOnline ? "the agent of the CA's host distributes it" : 'copy it to every host'}`;
+  const isDistributedByAgent = existsSync(join(dirname(crlFile), 'hosts'));
+  return `${crlFile}: ${what}; ${isDistributedByAgent ? "the agent of the CA's host distributes it" : 'copy it to every host'}`;
 }

@@ -7,9 +7,9 @@ import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { cutoverTime } from '../deadline.ts';
+import { parseCutoverTime } from '../deadline.ts';
 import { addDiskOptions, type DiskOptions, describeDisk, diskOptions } from '../disk-options.ts';
-import { describeCheck, showMigration } from '../migration-display.ts';
+import { createMigrationDisplay, describeMigrationCheck } from '../migration-display.ts';
 import { addCommand, exitCodeOf, type JsonOption, printFailure, printResult } from '../output.ts';
 
 interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
@@ -71,12 +71,12 @@ export function addMigrateCommand(program: Command): void {
   addConnectionOptions(command).action(async (vm: string, options: MigrateCommandOptions) => {
     if (options.check) {
       const check = await withAgent(options, (client) =>
-        client.checkMove(vm, migrateOptions(options)),
+        client.checkMove(vm, parseMigrateOptions(options)),
       );
-      return printResult(options, { check }, describeCheck(check));
+      return printResult(options, { check }, describeMigrationCheck(check));
     }
     warnOfPostcopy(options);
-    const requestedOptions = migrateOptions(options);
+    const requestedOptions = parseMigrateOptions(options);
     const result = await withAgent(options, (client) =>
       withProgress<MigrationProgress | MigrationReceipt>(options, (show) =>
         options.hold
@@ -97,7 +97,7 @@ export async function withProgress<T>(
   run: (show: (progress: MigrationProgress) => void) => Promise<T>,
 ): Promise<T> {
   if (json) return run((progress) => process.stdout.write(`${JSON.stringify({ progress })}\n`));
-  const display = showMigration();
+  const display = createMigrationDisplay();
   try {
     return await run(display.update);
   } finally {
@@ -110,14 +110,14 @@ export async function withProgress<T>(
  * line has both the receipt and the error.
  */
 export function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
-  const difference = mismatchErrorOf(receipt);
+  const mismatchError = mismatchErrorOf(receipt);
   for (const warning of options.json ? [] : receipt.warnings) {
     process.stderr.write(`warning: ${warning}\n`);
   }
-  if (difference === null) return printResult(options, { receipt }, describeReceipt(receipt));
+  if (mismatchError === null) return printResult(options, { receipt }, describeReceipt(receipt));
   if (!options.json) process.stdout.write(`${describeReceipt(receipt)}\n`);
-  printFailure(difference, options.json === true, receipt.guest, { receipt });
-  process.exitCode = exitCodeOf(difference);
+  printFailure(mismatchError, options.json === true, receipt.guest, { receipt });
+  process.exitCode = exitCodeOf(mismatchError);
 }
 
 export function profileOption(): Option {
@@ -138,7 +138,7 @@ export function warnOfPostcopy({ allowPostcopy }: { readonly allowPostcopy?: boo
   );
 }
 
-function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
+function parseMigrateOptions(options: MigrateCommandOptions): MigrateOptions {
   const { to, maxDowntime, maxDowntimeCeiling, throttle, maxBandwidth, verify } = options;
   const { allowPostcopy } = options;
   if (verify !== undefined && verify !== 'after' && verify !== 'strict' && verify !== 'off') {
@@ -146,13 +146,17 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
       hint: 'Use after, strict or off.',
     });
   }
-  const ms = 'Give whole milliseconds, such as 300.';
-  const maxDowntimeMs = parseWholeNumber('--max-downtime', maxDowntime, ms);
-  const maxDowntimeCeilingMs = parseWholeNumber('--max-downtime-ceiling', maxDowntimeCeiling, ms);
-  const percent = 'Give a whole percentage, such as 60.';
-  const throttlePercentMax = parseWholeNumber('--throttle', throttle, percent);
+  const msHint = 'Give whole milliseconds, such as 300.';
+  const maxDowntimeMs = parseWholeNumber('--max-downtime', maxDowntime, msHint);
+  const maxDowntimeCeilingMs = parseWholeNumber(
+    '--max-downtime-ceiling',
+    maxDowntimeCeiling,
+    msHint,
+  );
+  const percentHint = 'Give a whole percentage, such as 60.';
+  const throttlePercentMax = parseWholeNumber('--throttle', throttle, percentHint);
   const { hold, cutoverAt, holdInterval } = options;
-  const holdIntervalMs = parseWholeNumber('--hold-interval', holdInterval, ms);
+  const holdIntervalMs = parseWholeNumber('--hold-interval', holdInterval, msHint);
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile);
   return {
     to,
@@ -165,7 +169,7 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
     ...(maxBandwidth === undefined ? {} : { maxBandwidth: parseBytes(maxBandwidth) }),
     ...(verify === undefined ? {} : { verify }),
     ...(hold === undefined ? {} : { hold }),
-    ...(cutoverAt === undefined ? {} : { cutoverAt: cutoverTime(cutoverAt) }),
+    ...(cutoverAt === undefined ? {} : { cutoverAt: parseCutoverTime(cutoverAt) }),
     ...(holdInterval === undefined ? {} : { holdIntervalMs }),
     ...(options.sharedRam === undefined ? {} : { sharedRam: options.sharedRam }),
   };
@@ -195,7 +199,10 @@ function describeDataPath({ memory, memoryReason }: MigrationReceipt): readonly 
   return memory === 'direct' ? ['memory was sent over the direct path (shared RAM)'] : [];
 }
 
-function describeStorage({ indexedBytes, referencedBytes }: MigrationReceipt): readonly string[] {
+function describeDiskReferences({
+  indexedBytes,
+  referencedBytes,
+}: MigrationReceipt): readonly string[] {
   if (indexedBytes === 0) return [];
   return [
     `the destination read ${formatBytes(referencedBytes)} of memory from the VM's disks; the source read ${formatBytes(indexedBytes)} to find it`,
@@ -207,7 +214,7 @@ function describeTransport({ transport, transportFallback }: MigrationReceipt): 
   return transport === 'rdma' ? ['transport: RDMA'] : [];
 }
 
-function describeComparison(receipt: MigrationReceipt): readonly string[] {
+function describeVerification(receipt: MigrationReceipt): readonly string[] {
   const { verified, unverifiedReason, comparedPages, differentPages, comparison } = receipt;
   if (verified === null) return [`not verified (${unverifiedReason ?? 'nothing was compared'})`];
   const counts = `${comparedPages} pages compared, ${differentPages} differ`;
@@ -224,11 +231,11 @@ function describeReceipt(receipt: MigrationReceipt): string {
     `${receipt.rounds === 1 ? '1 round' : `${receipt.rounds} rounds`}, downtime ${receipt.stoppedMs.toFixed(1)} ms, ${formatBytes(receipt.wireBytes)} on the wire`,
     ...describeCutover(receipt),
     ...describeDataPath(receipt),
-    ...describeStorage(receipt),
+    ...describeDiskReferences(receipt),
     ...describeTransport(receipt),
     ...describeInterruptions(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),
-    ...describeComparison(receipt),
+    ...describeVerification(receipt),
     ...receipt.disks.map(describeDisk),
     ...receipt.notes,
   ].join('\n');

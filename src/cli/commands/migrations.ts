@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { describeHolds, STEP_NAMES } from '../migration-display.ts';
-import { withFaults } from '../migration-faults.ts';
+import { describeHolds, PHASE_LABELS } from '../migration-display.ts';
+import { withMigrationErrors } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
 export function addMigrationsCommand(program: Command): void {
@@ -18,7 +18,7 @@ export function addMigrationsCommand(program: Command): void {
       each.migrationId,
       each.guest,
       `${each.from} -> ${each.to}`,
-      each.isWaiting ? 'waiting' : each.hold?.isHolding ? 'holding' : STEP_NAMES[each.phase],
+      each.isWaiting ? 'waiting' : each.hold?.isHolding ? 'holding' : PHASE_LABELS[each.phase],
       String(each.round),
       formatBytes(each.remainingBytes),
       each.maxBandwidth === 0 ? '-' : formatRate(each.maxBandwidth),
@@ -26,6 +26,6 @@ export function addMigrationsCommand(program: Command): void {
     ]);
     const header = ['ID', 'VM', 'HOSTS', 'STEP', 'ROUND', 'REMAINING', 'LIMIT', 'ERROR'];
     const table = [formatTable(header, rows), ...describeHolds(migrations)].join('\n');
-    printResult(options, migrations, withFaults(table, migrations));
+    printResult(options, migrations, withMigrationErrors(table, migrations));
   });
 }

@@ -20,14 +20,14 @@ export function addModeCommand(program: Command): void {
     .option('--force <mode>', LINK_MODES.join(', '))
     .option('--auto', 'choose the mode from measured latency and bandwidth');
   addConnectionOptions(command).action(async (peer: string, options: ModeOptions) => {
-    const policy = policyOf(options);
+    const policy = parseModePolicy(options);
     await withAgent(options, (client) => client.setLinkMode(peer, policy));
     const text = policy === 'auto' ? 'is chosen automatically' : `is pinned to ${policy}`;
     printResult(options, { peer, policy }, `the mode of the link to ${peer} ${text}`);
   });
 }
 
-function policyOf({ force, auto }: ModeOptions): LinkMode | 'auto' {
+function parseModePolicy({ force, auto }: ModeOptions): LinkMode | 'auto' {
   if (auto === true && force === undefined) return 'auto';
   const mode = LINK_MODES.find((each) => each === force);
   if (mode !== undefined && auto === undefined) return mode;

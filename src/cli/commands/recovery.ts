@@ -1,6 +1,6 @@
 /** The commands for the day after a failure. `src/cli/recovery/` implements them. */
 import type { Command } from 'commander';
-import { CONFIG_DEFAULTS } from '../../agent/config-file.ts';
+import { CONFIG_DEFAULT_HELP } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions } from '../agent-connection.ts';
 import { addCommand } from '../output.ts';
@@ -40,14 +40,14 @@ export function addHostRecoveryCommands(host: Command): void {
     'take over and restart all VMs of a host that is powered off',
     'dwcp host claim host-b --host-is-fenced',
   ).option('--host-is-fenced', '(required) confirm that the host is powered off');
-  addConnectionOptions(claim).action(async (dead: string, options: FencedOptions) => {
+  addConnectionOptions(claim).action(async (deadHost: string, options: FencedOptions) => {
     if (!options.hostIsFenced) {
       throw confirmationRequiredError(
-        `claiming the VMs of ${dead} needs --host-is-fenced, which confirms that it is powered off`,
+        `claiming the VMs of ${deadHost} needs --host-is-fenced, which confirms that it is powered off`,
         'Power it off first, then add the option. Two running copies would corrupt a VM.',
       );
     }
-    await (await import('../recovery/claim-host.ts')).claimAll(dead, options);
+    await (await import('../recovery/claim-host.ts')).claimVmsOfHost(deadHost, options);
   });
   addCommand(
     host,
@@ -55,7 +55,7 @@ export function addHostRecoveryCommands(host: Command): void {
     'take this host back into its cluster, after a reinstallation or a recovery without it',
     'dwcp host rejoin',
   )
-    .option('--config <file>', `the agent's configuration file (${CONFIG_DEFAULTS})`)
+    .option('--config <file>', `the agent's configuration file (${CONFIG_DEFAULT_HELP})`)
     .action(async (options: ConnectionOptions) => {
       await (await import('../recovery/rejoin.ts')).rejoin(options);
     });
@@ -78,7 +78,7 @@ export function addBackupCommands(program: Command): void {
     'dwcp restore /var/backups/dwcp.json',
   );
   addConnectionOptions(restore).action(async (file: string, options: ConnectionOptions) => {
-    await (await import('../recovery/backup.ts')).restore(file, options);
+    await (await import('../recovery/backup.ts')).restoreBackup(file, options);
   });
 }
 
@@ -102,7 +102,7 @@ export function addConfirmCommand(vm: Command): void {
           'Make sure that the VMs run nowhere, not even outside this cluster, then: dwcp vm confirm --all --is-off',
         );
       }
-      await (await import('../recovery/backup.ts')).confirm(options.all ? null : vms, options);
+      await (await import('../recovery/backup.ts')).confirmVms(options.all ? null : vms, options);
     },
   );
 }

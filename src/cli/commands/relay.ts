@@ -4,7 +4,7 @@
  */
 import { dirname, join } from 'node:path';
 import { type Command, Option } from 'commander';
-import type { AskAgent } from '../../actors/relay/gate.ts';
+import type { FetchAgentOwnership } from '../../actors/relay/gate.ts';
 import type { Forward, StartRelayOptions } from '../../actors/relay/start.ts';
 import type { SocketAddress } from '../../ports/local-sockets.ts';
 import type { HostPort } from '../../ports/transport.ts';
@@ -35,7 +35,7 @@ interface RelayCommandOptions extends JsonOption {
   readonly maxCut: string;
 }
 
-const SECONDS_MAX = 86_400;
+const TIMEOUT_SECONDS_MAX = 86_400;
 const EXAMPLE =
   'dwcp relay --identity ./dwcp-keys/h1/h1.pem --listen 10.9.0.1:7100 --peer h2=10.9.0.2:7100 --forward /run/dwcp/ram=h2';
 
@@ -51,17 +51,22 @@ export function addRelayCommand(program: Command): void {
       'certificate from "dwcp keys issue", with its key and ca.pem in the same directory',
     )
     .requiredOption('--listen <address>', 'HOST:PORT on which other relays connect')
-    .option('--peer <peer>', 'NAME=HOST:PORT of another relay; may be repeated', collect, [])
+    .option(
+      '--peer <peer>',
+      'NAME=HOST:PORT of another relay; may be repeated',
+      appendOptionValue,
+      [],
+    )
     .option(
       '--forward <forward>',
       'LOCAL=PEER[=REMOTE], each end a socket path, HOST:PORT or HOST:PORT-PORT; may be repeated',
-      collect,
+      appendOptionValue,
       [],
     )
     .option(
       '--accept <place>',
       'a local address that other relays may connect to; may be repeated',
-      collect,
+      appendOptionValue,
       [],
     )
     .addOption(
@@ -94,11 +99,11 @@ export function addRelayCommand(program: Command): void {
       '--gate <file>',
       "this host's agent.yaml: refuse VMs that another host of the cluster owns",
     )
-    .action(run);
+    .action(runRelay);
 }
 
-async function run(options: RelayCommandOptions): Promise<void> {
-  const migrateOptions = await resolveMigrateOptions(options);
+async function runRelay(options: RelayCommandOptions): Promise<void> {
+  const relayOptions = await resolveRelayOptions(options);
   const { pino } = await import('pino');
   const { Credentials } = await import('../../identity/credentials.ts');
   const { identity } = Credentials.load({
@@ -110,12 +115,12 @@ async function run(options: RelayCommandOptions): Promise<void> {
   const logger = pino({ base: { relay: name } }, pino.destination({ dest: 2, sync: true }));
   const { startRelay } = await import('../../actors/relay/start.ts');
   const relay = await startRelay({
-    ...migrateOptions,
+    ...relayOptions,
     identity,
     log: (fields, message) => logger.info(fields, message),
   });
   const { controlPort } = relay.ports;
-  const descriptions = migrateOptions.forwards.map(({ from, peer, to }) => {
+  const descriptions = relayOptions.forwards.map(({ from, peer, to }) => {
     return `${formatEndpoint(from)} is forwarded to ${formatEndpoint(to)} on ${peer}`;
   });
   printResult(
@@ -130,34 +135,34 @@ async function run(options: RelayCommandOptions): Promise<void> {
   process.exit(0);
 }
 
-async function resolveMigrateOptions(
+async function resolveRelayOptions(
   options: RelayCommandOptions,
 ): Promise<Omit<StartRelayOptions, 'identity' | 'log'>> {
   const { cache, cacheSize } = options;
   return {
-    listen: hostPortOf(options.listen, 'listen', 0),
+    listen: parseHostPortOption(options.listen, 'listen', 0),
     peers: options.peer.map((text) => {
-      const [id = '', address = ''] = split(text, 'peer');
-      return { id, address: hostPortOf(address, 'peer', 1) };
+      const [id = '', address = ''] = splitAtEquals(text, 'peer');
+      return { id, address: parseHostPortOption(address, 'peer', 1) };
     }),
-    forwards: options.forward.flatMap(forwardsOf),
+    forwards: options.forward.flatMap(parseForwards),
     accept: options.accept.flatMap((text) => parseEndpointsOption(text, 'accept')),
     cache: cache === undefined ? null : { dir: cache, maxBytes: parseBytes(cacheSize) },
     uid: await resolveAllowedUid(options.user),
-    gate: options.gate === undefined ? null : await gateOf(options.gate),
+    gate: options.gate === undefined ? null : await createOwnershipGate(options.gate),
     settings: {
       encode: options.encode,
       maxBytesPerSec: parseBytes(options.maxBandwidth),
       handshakeTimeoutMs:
         options.handshakeTimeout === 'auto'
           ? 'auto'
-          : millisecondsOf(options.handshakeTimeout, 'handshake-timeout'),
-      maxCutMs: millisecondsOf(options.maxCut, 'max-cut'),
+          : parseSecondsAsMs(options.handshakeTimeout, 'handshake-timeout'),
+      maxCutMs: parseSecondsAsMs(options.maxCut, 'max-cut'),
     },
   };
 }
 
-async function gateOf(config: string): Promise<AskAgent> {
+async function createOwnershipGate(config: string): Promise<FetchAgentOwnership> {
   // Load the configuration now, so that a bad file fails at startup and not at the first migration.
   // No request is sent, so the agent may start later.
   await withAgent({ config }, () => Promise.resolve());
@@ -171,50 +176,62 @@ async function resolveAllowedUid(user: string | undefined): Promise<number | nul
     return QEMU_USERS.map(uidOf).find((uid) => uid !== null) ?? null;
   }
   const uid = uidOf(user);
-  if (uid === null) throw usage('user', user, 'a user of this host');
+  if (uid === null) throw invalidOptionError('user', user, 'a user of this host');
   return uid;
 }
 
-function millisecondsOf(text: string, option: string): number {
+function parseSecondsAsMs(text: string, option: string): number {
   const seconds = Number(text);
-  if (seconds > 0 && seconds <= SECONDS_MAX) return Math.ceil(seconds * 1000);
-  throw usage(option, text, `a number of seconds above 0 and up to ${SECONDS_MAX}`);
+  if (seconds > 0 && seconds <= TIMEOUT_SECONDS_MAX) return Math.ceil(seconds * 1000);
+  throw invalidOptionError(
+    option,
+    text,
+    `a number of seconds above 0 and up to ${TIMEOUT_SECONDS_MAX}`,
+  );
 }
 
-const collect = (value: string, all: readonly string[]): readonly string[] => [...all, value];
+const appendOptionValue = (value: string, all: readonly string[]): readonly string[] => [
+  ...all,
+  value,
+];
 
-function forwardsOf(text: string): readonly Forward[] {
-  const [localSpec = '', peer = '', remoteSpec = localSpec] = split(text, 'forward');
+function parseForwards(text: string): readonly Forward[] {
+  const [localSpec = '', peer = '', remoteSpec = localSpec] = splitAtEquals(text, 'forward');
   const [sources, targets] = [
     parseEndpointsOption(localSpec, 'forward'),
     parseEndpointsOption(remoteSpec, 'forward'),
   ];
   if (sources.length !== targets.length)
-    throw usage('forward', text, 'a pair of port ranges of equal length');
+    throw invalidOptionError('forward', text, 'a pair of port ranges of equal length');
   return sources.map((from, index) => ({ from, peer, to: targets[index] ?? from }));
 }
 
-function split(text: string, option: string): readonly string[] {
+function splitAtEquals(text: string, option: string): readonly string[] {
   const parts = text.split('=');
   if (parts.length >= 2 && parts.every((part) => part !== '')) return parts;
-  throw usage(option, text, option === 'peer' ? 'NAME=HOST:PORT' : 'LOCAL=PEER');
+  throw invalidOptionError(option, text, option === 'peer' ? 'NAME=HOST:PORT' : 'LOCAL=PEER');
 }
 
 function parseEndpointsOption(text: string, option: string): readonly SocketAddress[] {
-  const places = parseEndpoints(text);
-  if (places !== null) return places;
-  throw usage(option, text, 'a path such as /run/dwcp/ram, HOST:PORT or HOST:PORT-PORT');
+  const endpoints = parseEndpoints(text);
+  if (endpoints !== null) return endpoints;
+  throw invalidOptionError(
+    option,
+    text,
+    'a path such as /run/dwcp/ram, HOST:PORT or HOST:PORT-PORT',
+  );
 }
 
-function hostPortOf(text: string, option: string, portMin: number): HostPort {
-  const place = text.endsWith(':0') ? parseEndpoint(`${text}1`) : parseEndpoint(text);
-  if (place === null || 'path' in place) throw usage(option, text, 'HOST:PORT');
-  const port = text.endsWith(':0') ? 0 : place.port;
-  if (port < portMin) throw usage(option, text, 'HOST:PORT with a port from 1 to 65535');
-  return { host: place.host, port };
+function parseHostPortOption(text: string, option: string, portMin: number): HostPort {
+  const endpoint = text.endsWith(':0') ? parseEndpoint(`${text}1`) : parseEndpoint(text);
+  if (endpoint === null || 'path' in endpoint) throw invalidOptionError(option, text, 'HOST:PORT');
+  const port = text.endsWith(':0') ? 0 : endpoint.port;
+  if (port < portMin)
+    throw invalidOptionError(option, text, 'HOST:PORT with a port from 1 to 65535');
+  return { host: endpoint.host, port };
 }
 
-function usage(option: string, text: string, expectedFormat: string): DwcpError {
+function invalidOptionError(option: string, text: string, expectedFormat: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `--${option} "${text}" is not ${expectedFormat}`, {
     hint: `For example: ${EXAMPLE}`,
   });

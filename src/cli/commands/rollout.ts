@@ -12,14 +12,14 @@ import {
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
-const HELP = {
+const SUBCOMMAND_HELP = {
   pause: 'hold the rollout at its current step',
   resume: 'resume a paused step, keeping the measurements so far',
   promote: 'advance to the next step without waiting for measurements',
   abort: 'turn the flag off for new migrations',
   clear: "delete a finished rollout, so that each host's flags file applies again",
 } as const;
-const UNIT_MS: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3600e3, d: 86_400e3 };
+const MS_PER_UNIT: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3600e3, d: 86_400e3 };
 
 interface StartOptions extends ConnectionOptions {
   readonly steps?: readonly number[];
@@ -33,16 +33,16 @@ export function addRolloutCommands(program: Command): void {
     .command('rollout')
     .description('enable a feature flag host by host, and roll back if migrations get worse')
     .addHelpText('after', '\nExample:\n  dwcp rollout start encoding-v3 --config agent.yaml');
-  const add = (name: string, help: string, argument = '<flag>'): Command => {
+  const addSubcommand = (name: string, help: string, argument = '<flag>'): Command => {
     const example = `dwcp rollout ${name} encoding-v3 --config agent.yaml`;
     const flag = new Argument(argument, 'the feature flag').choices(FLAGS);
     return addConnectionOptions(addCommand(rollout, name, help, example).addArgument(flag));
   };
-  add('start', 'start a rollout; hosts outside the first step turn the flag off')
+  addSubcommand('start', 'start a rollout; hosts outside the first step turn the flag off')
     .option('--steps <list>', 'percentages of hosts (default: 10,50,100)', (list) =>
       list.split(',').map(parseWholeNumber),
     )
-    .option('--soak <time>', 'how long each step is observed (default: 1h)', milliseconds)
+    .option('--soak <time>', 'how long each step is observed (default: 1h)', parseDurationMs)
     .option(
       '--min-moves <n>',
       'migrations needed both with and without the flag (default: 20)',
@@ -59,29 +59,33 @@ export function addRolloutCommands(program: Command): void {
       const parameters = Object.fromEntries(
         optionEntries.filter(([, value]) => value !== undefined),
       );
-      return ask(flag, options, { type: 'start', flag, terms: parameters });
+      return runRolloutCommand(flag, options, { type: 'start', flag, terms: parameters });
     });
-  add('status', "show this host's flags, their rollouts and the measurements", '[flag]').action(
-    (flag: Flag | undefined, options: ConnectionOptions) => ask(flag, options),
+  addSubcommand(
+    'status',
+    "show this host's flags, their rollouts and the measurements",
+    '[flag]',
+  ).action((flag: Flag | undefined, options: ConnectionOptions) =>
+    runRolloutCommand(flag, options),
   );
   for (const type of ROLLOUT_ORDERS) {
-    add(type, HELP[type]).action((flag: Flag, options: ConnectionOptions) =>
-      ask(flag, options, { type, flag }),
+    addSubcommand(type, SUBCOMMAND_HELP[type]).action((flag: Flag, options: ConnectionOptions) =>
+      runRolloutCommand(flag, options, { type, flag }),
     );
   }
 }
 
-async function ask(
+async function runRolloutCommand(
   flag: Flag | undefined,
   options: ConnectionOptions,
   order?: RolloutOrder,
 ): Promise<void> {
-  const all = await withAgent(options, (client) => client.rollout(order));
-  const flags = all.filter((each) => flag === undefined || each.flag === flag);
-  printResult(options, flags, flags.map(describe).join('\n'));
+  const allFlags = await withAgent(options, (client) => client.rollout(order));
+  const flags = allFlags.filter((each) => flag === undefined || each.flag === flag);
+  printResult(options, flags, flags.map(describeFlag).join('\n'));
 }
 
-function describe({ flag, value, reason, rollout }: FlagStatus): string {
+function describeFlag({ flag, value, reason, rollout }: FlagStatus): string {
   const head = `${flag}: ${value ? 'on' : 'off'} here (${reason})`;
   if (rollout === null) return `${head}, no rollout`;
   const { phase, percent, hosts, evidence, decisions } = rollout;
@@ -98,8 +102,8 @@ function parseWholeNumber(text: string): number {
   throw new InvalidArgumentError('Use whole numbers.');
 }
 
-function milliseconds(text: string): number {
-  const unitMs = UNIT_MS[/^\d+(?:\.\d+)?([smhd])$/.exec(text)?.[1] ?? ''];
+function parseDurationMs(text: string): number {
+  const unitMs = MS_PER_UNIT[/^\d+(?:\.\d+)?([smhd])$/.exec(text)?.[1] ?? ''];
   if (unitMs !== undefined) return Math.round(Number.parseFloat(text) * unitMs);
   throw new InvalidArgumentError('Use a duration such as 90s, 30m, 2h or 1d.');
 }

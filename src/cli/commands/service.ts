@@ -2,11 +2,11 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { CONFIG_DEFAULTS, configFileOf } from '../../agent/config-file.ts';
+import { CONFIG_DEFAULT_HELP, requireConfigFile } from '../../agent/config-file.ts';
 import { loadConfig } from '../agent-connection.ts';
 import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
-import { type ServiceFiles, serviceFiles, systemdFiles, systemdUnit } from '../systemd-unit.ts';
+import { type ServicePaths, servicePaths, systemdFiles, systemdUnit } from '../systemd-unit.ts';
 
 interface ServiceOptions extends JsonOption {
   readonly config?: string;
@@ -20,11 +20,11 @@ export function addServiceCommand(program: Command): void {
     'print a systemd unit for the agent of this host',
     'dwcp service --write /etc/systemd/system',
   )
-    .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULTS})`)
+    .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULT_HELP})`)
     .option('--write <directory>', 'write it there, with the units for shutdown and shared RAM')
     .action(async (options: ServiceOptions) => {
-      const config = resolve(configFileOf(options.config));
-      const service = { ...serviceFiles(config), dataDir: (await loadConfig(config)).dataDir };
+      const config = resolve(requireConfigFile(options.config));
+      const service = { ...servicePaths(config), dataDir: (await loadConfig(config)).dataDir };
       if (options.write !== undefined) {
         const files = writeUnits(options.write, service);
         return printResult(options, { files }, files.map((file) => `wrote ${file}`).join('\n'));
@@ -34,7 +34,7 @@ export function addServiceCommand(program: Command): void {
     });
 }
 
-function writeUnits(directory: string, service: ServiceFiles): readonly string[] {
+function writeUnits(directory: string, service: ServicePaths): readonly string[] {
   return Object.entries(systemdFiles(service)).map(([name, text]) => {
     const path = join(directory, name);
     if (name.includes('/')) mkdirSync(dirname(path), { recursive: true });

@@ -19,8 +19,8 @@ export function addStatusCommand(program: Command): void {
   addConnectionOptions(command).action(async (options: ConnectionOptions & { check?: true }) => {
     const status = await withAgent(options, (client) => client.status());
     const health = status.health ?? healthOfOlderAgent(status);
-    if (options.check) return printCheck(options, health);
-    const peers = status.peers.map((peer) => [
+    if (options.check) return printHealthCheck(options, health);
+    const peerRows = status.peers.map((peer) => [
       peer.id,
       peer.connected ? 'connected' : 'down',
       String(peer.streams),
@@ -49,15 +49,17 @@ export function addStatusCommand(program: Command): void {
     const text = [
       `${status.node}: control port ${status.controlPort}, bulk port ${status.bulkPort}, up ${Math.round(status.uptimeMs / 1000)} s, ${status.guests.length === 1 ? '1 VM' : `${status.guests.length} VMs`}`,
       ...describeHealth(health),
-      ...describeWaiting(status.waitingMoves),
+      ...describeQueuedMigrations(status.waitingMoves),
       ...describeHolds(status.heldMigrations),
       ...describeGroup(status.group),
       ...describeCache(status.contentCache),
       `dirty tracking of built-in test VMs: ${status.dirtyTracking}`,
       ...describeSlowDataPaths(status.guests),
-      formatTable(header, peers),
-      ...status.peers.flatMap(describeFallback),
-      ...status.peers.flatMap(({ id, problem }) => (problem === null ? [] : describe(id, problem))),
+      formatTable(header, peerRows),
+      ...status.peers.flatMap(describeRdmaFallback),
+      ...status.peers.flatMap(({ id, problem }) =>
+        problem === null ? [] : describePeerProblem(id, problem),
+      ),
     ].join('\n');
     printResult(options, status, text);
   });
@@ -69,7 +71,7 @@ function healthOfOlderAgent({ group, warnings }: AgentStatus): Health {
   return { hasQuorum, isReady: hasQuorum, problems, warnings };
 }
 
-function printCheck(options: ConnectionOptions, health: Health): void {
+function printHealthCheck(options: ConnectionOptions, health: Health): void {
   const ok = health.problems.length === 0;
   const lines = [...(ok ? ['ok: the cluster is healthy'] : []), ...describeHealth(health)];
   printResult(options, { ok, ...health }, lines.join('\n'));
@@ -83,7 +85,7 @@ function describeHealth({ problems, warnings }: Health): readonly string[] {
   ];
 }
 
-function describeWaiting(migrationCount: number): readonly string[] {
+function describeQueuedMigrations(migrationCount: number): readonly string[] {
   if (migrationCount === 0) return [];
   return [
     `${migrationCount === 1 ? '1 migration is' : `${migrationCount} migrations are`} queued; see: dwcp migrations`,
@@ -97,7 +99,7 @@ function describeGroup(group: GroupView): readonly string[] {
   return [...lines, ...describeConsensus(group.consensus), ...describeCluster(group.cluster)];
 }
 
-function describeFallback({ id, transportFallback, rdma }: PeerStatus): readonly string[] {
+function describeRdmaFallback({ id, transportFallback, rdma }: PeerStatus): readonly string[] {
   const { directFallback } = rdma;
   return [
     ...(transportFallback === null ? [] : [`${id}: no RDMA: ${transportFallback}`]),
@@ -111,7 +113,7 @@ function describeCache(cache: ContentCacheCounters | null): readonly string[] {
   if (cache === null) return [];
   const { pages, bytes, bytesMax, hits, misses, savedBytes, corruptPages, writeErrors } = cache;
   const line = `content cache: ${pages} pages, ${formatBytes(bytes)} of ${formatBytes(bytesMax)}, ${hits} hits, ${misses} misses, ${formatBytes(savedBytes)} not sent to this host`;
-  const troubles = [
+  const problems = [
     ...(corruptPages === 0
       ? []
       : [`${corruptPages} cached pages were corrupt and were sent again`]),
@@ -119,10 +121,10 @@ function describeCache(cache: ContentCacheCounters | null): readonly string[] {
       ? []
       : [`${writeErrors} writes failed: check whether the cache's disk is full`]),
   ];
-  return [line, ...troubles.map((each) => `  ${each}`)];
+  return [line, ...problems.map((each) => `  ${each}`)];
 }
 
-function describe(peer: string, problem: Problem): readonly string[] {
+function describePeerProblem(peer: string, problem: Problem): readonly string[] {
   const line = `${peer}: ${problem.code}: ${problem.message}`;
   return problem.hint === null ? [line] : [line, `  ${problem.hint}`];
 }

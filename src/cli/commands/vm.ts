@@ -12,10 +12,10 @@ import { validateInput } from '../../util/input/validator.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeSlowDataPaths } from '../data-paths.ts';
-import { withFaults } from '../migration-faults.ts';
+import { withMigrationErrors } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { addAdoptCommand } from '../vm-adopt.ts';
-import { addLifecycleCommands, listAll, listDefined } from '../vm-lifecycle.ts';
+import { addLifecycleCommands, listClusterVms, listDefinedVms } from '../vm-lifecycle.ts';
 import { addSetCommand } from './placement/vm-set.ts';
 import { addConfirmCommand } from './recovery.ts';
 
@@ -51,15 +51,15 @@ function addListCommand(vm: Command): void {
       ).conflicts('defined'),
     );
   addConnectionOptions(command).action(async (options: ListOptions) => {
-    if (options.all) return listAll(options);
-    if (options.defined) return listDefined(options);
+    if (options.all) return listClusterVms(options);
+    if (options.defined) return listDefinedVms(options);
     const { status, migrations } = await withAgent(options, async (client) => ({
       status: await client.status(),
       migrations: await client.migrations(),
     }));
     const { guests, owners } = status;
     const ownerOf = (name: string): VmOwner | null => owners.find(({ vm }) => vm === name) ?? null;
-    const waiting = migrations.filter(({ phase }) => phase === 'outcomeUnknown');
+    const undecidedMigrations = migrations.filter(({ phase }) => phase === 'outcomeUnknown');
     const rows = guests.map((guest) => [
       guest.name,
       guest.isDomain ? 'libvirt' : guest.kind,
@@ -87,10 +87,12 @@ function addListCommand(vm: Command): void {
     const document = guests.map((guest) => ({
       ...guest,
       owner: ownerOf(guest.name),
-      error: waiting.find(({ migrationId }) => migrationId === guest.migrationId)?.error ?? null,
+      error:
+        undecidedMigrations.find(({ migrationId }) => migrationId === guest.migrationId)?.error ??
+        null,
     }));
     const table = [formatTable(header, rows), ...describeSlowDataPaths(guests)].join('\n');
-    printResult(options, document, withFaults(table, waiting));
+    printResult(options, document, withMigrationErrors(table, undecidedMigrations));
   });
 }
 

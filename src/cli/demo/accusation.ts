@@ -15,8 +15,8 @@ import { DiskStorage } from '../../storage/records.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 
-const EVIDENCE_WITHIN_MS = 60_000;
-const POLL_MS = 200;
+const EVIDENCE_TIMEOUT_MS = 60_000;
+const POLL_INTERVAL_MS = 200;
 
 export interface Accusation {
   readonly accused: string;
@@ -25,20 +25,20 @@ export interface Accusation {
   readonly evidence: { readonly file: string; readonly caFile: string };
 }
 
-const LIAR = 'd';
-const LYING_AGENT = fileURLToPath(new URL('lying-agent.js', import.meta.url));
+const LYING_HOST = 'd';
+const LYING_AGENT_SCRIPT = fileURLToPath(new URL('lying-agent.js', import.meta.url));
 
 /** Cluster options for four agents, one of which runs `lying-agent.ts` instead of `dwcp`. */
-export const WITH_LIAR: Pick<DemoClusterOptions, 'nodes' | 'program'> = {
-  nodes: ['a', 'b', 'c', LIAR],
-  program: (node) => (node === LIAR ? LYING_AGENT : null),
+export const LIAR_CLUSTER_OPTIONS: Pick<DemoClusterOptions, 'nodes' | 'program'> = {
+  nodes: ['a', 'b', 'c', LYING_HOST],
+  program: (node) => (node === LYING_HOST ? LYING_AGENT_SCRIPT : null),
 };
 
 /** Waits for an honest host's evidence, and verifies the evidence as `dwcp evidence check` would. */
 export async function waitForAccusation({ directory, dataDirs }: DemoCluster): Promise<Accusation> {
   const [dataDir = ''] = dataDirs;
   const authorityFile = join(directory, 'a', 'ca.pem');
-  const text = await firstEvidence(dataDir);
+  const text = await waitForFirstEvidence(dataDir);
   const { accused, offence } = checkEvidence(text, readFileSync(authorityFile, 'utf8'));
   const directoryPath = mkdtempSync(join(tmpdir(), 'dwcp-evidence-'));
   const [file, caFile] = [join(directoryPath, `${accused}.json`), join(directoryPath, 'ca.pem')];
@@ -47,17 +47,17 @@ export async function waitForAccusation({ directory, dataDirs }: DemoCluster): P
   return { accused, offence, evidence: { file, caFile } };
 }
 
-async function firstEvidence(dataDir: string): Promise<string> {
+async function waitForFirstEvidence(dataDir: string): Promise<string> {
   const disk = new NodeDisk(dataDir, { openFilesMax: 0 });
   const storage = new DiskStorage(disk);
-  const deadlineMs = performance.now() + EVIDENCE_WITHIN_MS;
+  const deadlineMs = performance.now() + EVIDENCE_TIMEOUT_MS;
   try {
     while (performance.now() < deadlineMs) {
       const [first] = await toPromise<readonly StoredRecord[]>((done) =>
         storage.list(EVIDENCE_DIRECTORY, done),
       );
       if (first !== undefined) return new TextDecoder().decode(first.value);
-      await delay(POLL_MS);
+      await delay(POLL_INTERVAL_MS);
     }
   } finally {
     await toPromise<void>((done) => disk.close(done));

@@ -9,8 +9,8 @@ import {
   type RequestedAccelerator,
 } from '../../lab/accelerator.ts';
 import { type DemoCluster, startDemoCluster } from '../../lab/cluster.ts';
-import { diskArguments } from '../../lab/demo-disk.ts';
-import { firmwareGuest } from '../../lab/firmware-guest.ts';
+import { createDemoDiskArguments } from '../../lab/demo-disk.ts';
+import { buildFirmwareGuest } from '../../lab/firmware-guest.ts';
 import { demoQemu, linuxGuest } from '../../lab/linux-guest.ts';
 import { TickWatch } from '../../lab/tick-watch.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
@@ -20,32 +20,43 @@ import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, formatRate, parseBytes } from '../../util/units.ts';
 import type { DemoCommandOptions } from '../commands/demo.ts';
 import { warnOfPostcopy } from '../commands/migrate.ts';
-import { showMigration } from '../migration-display.ts';
+import { createMigrationDisplay } from '../migration-display.ts';
 import { type JsonOption, printResult } from '../output.ts';
-import { type Accusation, WITH_LIAR, waitForAccusation } from './accusation.ts';
-import { type DemoPath, demoOnWan, LOOPBACK, parseDemoPath, pathAt } from './demo-path.ts';
-import { whyNoKvm, whyNoLinux } from './kvm-trial.ts';
+import { type Accusation, LIAR_CLUSTER_OPTIONS, waitForAccusation } from './accusation.ts';
+import {
+  type DemoPath,
+  LOOPBACK_PATH,
+  parseDemoPath,
+  rerunDemoOnWan,
+  singleAddressPath,
+} from './demo-path.ts';
+import { whyLinuxFailsOnKvm, whyNoKvm } from './kvm-trial.ts';
 import type { LibvirtDemo } from './libvirt-demo.ts';
 import { type DemoDocument, type DemoOptions, runDemo } from './scenario.ts';
 
-export async function demo(options: DemoCommandOptions): Promise<void> {
+export async function runDemoCommand(options: DemoCommandOptions): Promise<void> {
   const report = (line: string) => process.stderr.write(`${line}\n`);
-  const requestedOptions = demoOptions(options);
+  const requestedOptions = parseDemoOptions(options);
   if (options.inside === undefined) warnOfPostcopy(options);
   // The hosts of the libvirt demo make their own network.
   if (requestedOptions.guest === 'libvirt')
-    return await runDemoOverPath(libvirtPath(requestedOptions), requestedOptions, options, report);
+    return await runDemoOverPath(
+      libvirtDemoPath(requestedOptions),
+      requestedOptions,
+      options,
+      report,
+    );
   if (requestedOptions.mode === 'internet' && options.inside === undefined) {
-    const { size, dirtyRate } = defaultsOf(requestedOptions);
+    const { size, dirtyRate } = workloadDefaultsOf(requestedOptions);
     if (options.size === undefined)
       report(`internet mode: the VM has ${size}; change that with --size`);
     if (options.dirtyRate === undefined) report(`internet mode: the guest writes ${dirtyRate}`);
-    const ran = await demoOnWan(argumentsOf(requestedOptions, options));
-    if ('exitCode' in ran) {
-      process.exitCode = ran.exitCode;
+    const wanResult = await rerunDemoOnWan(rerunArguments(requestedOptions, options));
+    if ('exitCode' in wanResult) {
+      process.exitCode = wanResult.exitCode;
       return;
     }
-    report(`internet mode on loopback, without a WAN: ${ran.whyNot}`);
+    report(`internet mode on loopback, without a WAN: ${wanResult.whyNot}`);
   }
   const path =
     options.inside === undefined ? localDemoPath(requestedOptions) : parseDemoPath(options.inside);
@@ -56,7 +67,7 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
  * The command-line arguments that run this demo again inside the network namespace that emulates a
  * WAN.
  */
-function argumentsOf(
+function rerunArguments(
   {
     transport,
     allowPostcopy,
@@ -104,7 +115,7 @@ async function runDemoOverPath(
     void cluster?.stop();
   };
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
-  const display = showMigration();
+  const display = createMigrationDisplay();
   try {
     const { guest, memoryBytes, dirtyBytesPerSec } = requestedOptions;
     let guestOptions: object = { memoryBytes, dirtyBytesPerSec };
@@ -119,43 +130,43 @@ async function runDemoOverPath(
       group: { electionMs, ...(isTrusting ? {} : { consensus: 'pbft' }) },
       link: { mode: requestedOptions.mode, encryption, transport, requireTransport },
     };
-    let choice: AcceleratorChoice | null = null;
+    let accelerator: AcceleratorChoice | null = null;
     if (guest === 'qemu') {
       const qemu = await demoQemu();
-      choice = await chooseAccelerator(requestedOptions, {
+      accelerator = await chooseAccelerator(requestedOptions, {
         firmware: () => whyNoKvm(qemu, signal),
-        linux: () => whyNoLinux(signal),
+        linux: () => whyLinuxFailsOnKvm(signal),
       });
       signal.throwIfAborted();
-      report(`accelerator: ${describeAccelerator(choice)}`);
-      if (choice.system === 'linux')
-        qemuArguments = (await linuxGuest(requestedOptions, choice.accel)).args;
+      report(`accelerator: ${describeAccelerator(accelerator)}`);
+      if (accelerator.system === 'linux')
+        qemuArguments = (await linuxGuest(requestedOptions, accelerator.accel)).args;
       settings = { ...settings, qemu };
     }
     signal.throwIfAborted();
-    let local: DemoCluster | null = null;
+    let localCluster: DemoCluster | null = null;
     let libvirt: LibvirtDemo | null = null;
     if (guest === 'libvirt') {
       const { startLibvirtDemo } = await import('./libvirt-demo.ts');
       const network = requestedOptions.mode === 'internet' ? 'wan' : 'loopback';
       libvirt = await startLibvirtDemo(requestedOptions, { settings, signal, network });
       ({ cluster, watch } = libvirt);
-      choice = EMULATED_DOMAIN;
+      accelerator = LIBVIRT_DEMO_ACCELERATOR;
       signal.throwIfAborted();
     } else {
-      const liar = isTrusting ? {} : WITH_LIAR;
-      local = await startDemoCluster({ settings, signal, ...path.cluster, ...liar });
-      cluster = local;
-      if (choice?.system === 'firmware') {
-        qemuArguments = await firmwareGuest(
-          join(local.directory, 'firmware.bin'),
+      const liarOptions = isTrusting ? {} : LIAR_CLUSTER_OPTIONS;
+      localCluster = await startDemoCluster({ settings, signal, ...path.cluster, ...liarOptions });
+      cluster = localCluster;
+      if (accelerator?.system === 'firmware') {
+        qemuArguments = await buildFirmwareGuest(
+          join(localCluster.directory, 'firmware.bin'),
           requestedOptions,
         );
       }
       if (guest === 'qemu') {
-        const disks = requestedOptions.disk ? diskArguments(local.directory) : [];
+        const disks = requestedOptions.disk ? createDemoDiskArguments(localCluster.directory) : [];
         guestOptions = { args: [...qemuArguments, ...disks] };
-        watch = new TickWatch(local.dataDirs);
+        watch = new TickWatch(localCluster.dataDirs);
       }
     }
     report(`between the hosts: ${path.describe}`);
@@ -169,20 +180,20 @@ async function runDemoOverPath(
     const migrationSummary = {
       ...(await runDemo(cluster, { ...scenario, start: libvirt?.start })),
       path: path.describe,
-      ...(choice ?? NO_VM),
+      ...(accelerator ?? NO_ACCELERATOR),
     };
     const document =
-      isTrusting || local === null
+      isTrusting || localCluster === null
         ? migrationSummary
-        : { ...migrationSummary, ...(await waitForAccusation(local)) };
+        : { ...migrationSummary, ...(await waitForAccusation(localCluster)) };
     display.stop();
-    for (const line of (await libvirt?.askVirsh()) ?? []) report(line);
-    printResult(options, document, describeDemo(document, choice));
+    for (const line of (await libvirt?.listDomainsByHost()) ?? []) report(line);
+    printResult(options, document, describeDemo(document, accelerator));
     if (watch?.fault) report(`the guest's serial port: ${watch.fault}`);
     const disks = [...document.disks, ...(document.back?.disks ?? [])];
     const areDisksEqual = disks.every(({ verified }) => verified);
-    const isEqual = (document.verified || document.postcopy) && areDisksEqual;
-    if (!isEqual || document.workload.invariantHeld === false) process.exitCode = 1;
+    const isVerified = (document.verified || document.postcopy) && areDisksEqual;
+    if (!isVerified || document.workload.invariantHeld === false) process.exitCode = 1;
   } catch (error) {
     if (!signal.aborted) throw error;
     throw new DwcpError('ERR_DWCP_CANCELLED', 'the demo was interrupted', { cause: error });
@@ -195,15 +206,15 @@ async function runDemoOverPath(
 }
 
 /** The built-in test VM is not a QEMU, so it has no accelerator. */
-const NO_VM = { accel: null, system: null, accelReason: null } as const;
-const EMULATED_DOMAIN: AcceleratorChoice = {
+const NO_ACCELERATOR = { accel: null, system: null, accelReason: null } as const;
+const LIBVIRT_DEMO_ACCELERATOR: AcceleratorChoice = {
   accel: 'tcg',
   system: 'linux',
   accelReason: 'the hosts of the libvirt demo have no /dev/kvm',
 };
 
-function libvirtPath({ mode }: RequestedDemoOptions): DemoPath {
-  return mode === 'internet' ? { describe: 'an emulated WAN', cluster: {} } : LOOPBACK;
+function libvirtDemoPath({ mode }: RequestedDemoOptions): DemoPath {
+  return mode === 'internet' ? { describe: 'an emulated WAN', cluster: {} } : LOOPBACK_PATH;
 }
 
 type RequestedDemoOptions = RequestedAccelerator &
@@ -220,14 +231,14 @@ type RequestedDemoOptions = RequestedAccelerator &
 
 /** Loopback, or the RDMA device's address when RDMA is requested: loopback has no RDMA device. */
 function localDemoPath({ transport, requireTransport }: RequestedDemoOptions): DemoPath {
-  if (transport !== 'rdma') return LOOPBACK;
-  const absent = rdmaUnavailableReason();
-  const address = absent === null ? rdmaAddress() : null;
-  if (address !== null) return pathAt(address);
-  if (!requireTransport) return LOOPBACK;
+  if (transport !== 'rdma') return LOOPBACK_PATH;
+  const whyNoRdma = rdmaUnavailableReason();
+  const address = whyNoRdma === null ? rdmaAddress() : null;
+  if (address !== null) return singleAddressPath(address);
+  if (!requireTransport) return LOOPBACK_PATH;
   throw new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
-    `RDMA is required, but ${absent ?? 'no RDMA device has an IPv4 address'}`,
+    `RDMA is required, but ${whyNoRdma ?? 'no RDMA device has an IPv4 address'}`,
     { hint: 'Run "dwcp doctor", or leave out --require-transport to fall back to TCP.' },
   );
 }
@@ -237,21 +248,21 @@ function localDemoPath({ transport, requireTransport }: RequestedDemoOptions): D
  * emulation is slow. Internet mode gets the lowest, because a 12 MB/s link would never converge at
  * 16 MiB/s.
  */
-const DEFAULTS = {
+const WORKLOAD_DEFAULTS = {
   memory: { size: '128MiB', dirtyRate: '100MiB/s' },
   qemu: { size: '256MiB', dirtyRate: '16MiB/s' },
   libvirt: { size: '256MiB', dirtyRate: '16MiB/s' },
   internet: { size: '256MiB', dirtyRate: '512KiB/s' },
 } as const;
 
-function defaultsOf({ guest, mode }: Pick<RequestedDemoOptions, 'guest' | 'mode'>): {
+function workloadDefaultsOf({ guest, mode }: Pick<RequestedDemoOptions, 'guest' | 'mode'>): {
   readonly size: string;
   readonly dirtyRate: string;
 } {
-  return DEFAULTS[mode === 'internet' ? mode : guest];
+  return WORKLOAD_DEFAULTS[mode === 'internet' ? mode : guest];
 }
 
-function demoOptions(options: DemoCommandOptions): RequestedDemoOptions {
+function parseDemoOptions(options: DemoCommandOptions): RequestedDemoOptions {
   const { guest } = options;
   const mode = LINK_MODES.find((each) => each === options.mode);
   if (guest !== 'memory' && guest !== 'qemu' && guest !== 'libvirt')
@@ -263,19 +274,19 @@ function demoOptions(options: DemoCommandOptions): RequestedDemoOptions {
       'memory or qemu, with --trust none or --transport rdma',
     );
   if (mode === undefined) throw invalidOptionError('--mode', options.mode, LINK_MODES.join(', '));
-  const { size, dirtyRate } = { ...defaultsOf({ guest, mode }), ...options };
+  const { size, dirtyRate } = { ...workloadDefaultsOf({ guest, mode }), ...options };
   const memoryBytes = parseBytes(size);
-  const leastBytes = guest === 'memory' ? 2 ** 20 : 128 * 2 ** 20;
-  if (memoryBytes < leastBytes)
-    throw invalidOptionError('--size', size, `${formatBytes(leastBytes)} or more`);
+  const memoryBytesMin = guest === 'memory' ? 2 ** 20 : 128 * 2 ** 20;
+  if (memoryBytes < memoryBytesMin)
+    throw invalidOptionError('--size', size, `${formatBytes(memoryBytesMin)} or more`);
   // This machine holds both the source and the destination VM. Outside datacenter mode, a QEMU VM
   // may need one more copy of its pages on each side.
-  const mostBytes = freemem() / (guest !== 'memory' && mode !== 'datacenter' ? 4 : 2);
-  if (memoryBytes > mostBytes) {
+  const memoryBytesMax = freemem() / (guest !== 'memory' && mode !== 'datacenter' ? 4 : 2);
+  if (memoryBytes > memoryBytesMax) {
     throw invalidOptionError(
       '--size',
       size,
-      `${formatBytes(mostBytes)} or less, given the free memory of this machine`,
+      `${formatBytes(memoryBytesMax)} or less, given the free memory of this machine`,
     );
   }
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile) ?? 'v3';
@@ -316,7 +327,7 @@ function invalidOptionError(option: string, value: string, allowed: string): Dwc
   });
 }
 
-function verdictOf({ verified, unverifiedReason, postcopy }: DemoDocument): string {
+function describeVerification({ verified, unverifiedReason, postcopy }: DemoDocument): string {
   if (postcopy) return 'no: post-copy cannot be verified';
   if (unverifiedReason !== null) return `unknown: ${unverifiedReason}`;
   return verified ? 'yes, page by page' : 'NO';
@@ -350,7 +361,7 @@ function describeAccusation({ accused, offence, evidence }: Partial<Accusation>)
 
 function describeDemo(
   document: DemoDocument & { readonly path: string } & Partial<Accusation>,
-  choice: AcceleratorChoice | null,
+  accelerator: AcceleratorChoice | null,
 ): string {
   const { workload, owner, pages } = document;
   const invariant = { true: 'held', false: 'BROKEN', null: 'unknown' }[
@@ -358,13 +369,13 @@ function describeDemo(
   ];
   return [
     `migrated   ${document.guest} VM of ${formatBytes(document.memoryBytes)}, ${owner.before} -> ${owner.after} (epoch ${owner.epoch})`,
-    ...(choice === null ? [] : [`accel      ${describeAccelerator(choice)}`]),
+    ...(accelerator === null ? [] : [`accel      ${describeAccelerator(accelerator)}`]),
     `over       ${document.path}, by ${describeTransport(document)}; the link is in mode ${document.mode}`,
     `total      ${(document.totalMs / 1000).toFixed(2)} s, ${document.rounds} rounds, ${formatRate(document.goodputBytesPerSec)}`,
     `downtime   ${document.downtimeMs.toFixed(1)} ms, ${document.guest === 'memory' ? 'seen by the guest' : 'seen at its serial port'}`,
     `sent       ${formatBytes(document.wireBytes)} (pages: ${pages.raw} raw, ${pages.compressed} compressed, ${pages.delta} delta, ${pages.duplicate} duplicate, ${pages.zero} zero)`,
     `workload   ${workload.operationsBefore} -> ${workload.operationsAfter} operations, invariant ${invariant}`,
-    `verified   ${verdictOf(document)}`,
+    `verified   ${describeVerification(document)}`,
     ...describeAccusation(document),
     ...document.disks.map(describeDisk),
     ...(document.back === null ? [] : [describeReturnMigration(document.back)]),

@@ -6,7 +6,7 @@
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import type { DemoClusterOptions } from '../../lab/cluster.ts';
-import { cleanedUp } from '../../lab/interruption.ts';
+import { withCleanUp } from '../../lab/interruption.ts';
 import type { Wan } from '../../lab/wan/wan.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -17,29 +17,29 @@ export interface DemoPath {
   readonly cluster: Pick<DemoClusterOptions, 'hosts' | 'prefix'>;
 }
 
-export const LOOPBACK: DemoPath = { describe: 'loopback', cluster: {} };
+export const LOOPBACK_PATH: DemoPath = { describe: 'loopback', cluster: {} };
 
 /** Puts all hosts on one address. */
-export function pathAt(address: string): DemoPath {
+export function singleAddressPath(address: string): DemoPath {
   return { describe: address, cluster: { hosts: { a: address, b: address, c: address } } };
 }
 
 /**
  * The emulated network, which the demo passes as JSON in `--inside` when it reruns itself there.
  */
-interface Inside {
+interface EmulatedWanSpec {
   readonly describe: string;
   readonly addresses: { readonly a: string; readonly b: string };
   readonly enterB: readonly string[];
 }
 
-const PROFILE = 'wan';
-const MBIT = 1e6;
+const WAN_PROFILE = 'wan';
+const BITS_PER_MBIT = 1e6;
 /** Shells report death by a signal as 128 plus the signal's number. */
-const EXIT_SIGNALLED = 128;
+const SIGNAL_EXIT_CODE_BASE = 128;
 
 export function parseDemoPath(json: string): DemoPath {
-  const { describe, addresses, enterB } = JSON.parse(json) as Inside;
+  const { describe, addresses, enterB } = JSON.parse(json) as EmulatedWanSpec;
   return {
     describe,
     cluster: {
@@ -53,16 +53,16 @@ export function parseDemoPath(json: string): DemoPath {
  * Reruns the demo in network namespaces that emulate a WAN. Resolves with its exit code, or with
  * the reason why the WAN could not be set up.
  */
-export async function demoOnWan(
+export async function rerunDemoOnWan(
   args: readonly string[],
 ): Promise<{ readonly exitCode: number } | { readonly whyNot: string }> {
   if (process.getuid?.() !== 0) return { whyNot: 'a WAN between network namespaces needs root' };
   const { withWan } = await import('../../lab/wan/wan.ts');
   let hasBegun = false;
   try {
-    return await withWan({ profile: PROFILE }, async (wan) => {
+    return await withWan({ profile: WAN_PROFILE }, async (wan) => {
       hasBegun = true;
-      return { exitCode: await runInside(wan, args) };
+      return { exitCode: await runInWanNamespace(wan, args) };
     });
   } catch (error) {
     if (hasBegun || !(error instanceof DwcpError)) throw error;
@@ -70,11 +70,11 @@ export async function demoOnWan(
   }
 }
 
-async function runInside(wan: Wan, args: readonly string[]): Promise<number> {
+async function runInWanNamespace(wan: Wan, args: readonly string[]): Promise<number> {
   const { shape, addresses, enter } = wan;
-  const rate = `${shape.rateBitsPerSec / MBIT} Mbit/s`;
-  const describe = `${PROFILE}: ${rate}, ${shape.roundTripMs} ms, ${shape.lossPercent} % loss`;
-  const inside: Inside = { describe, addresses, enterB: enter.b };
+  const rate = `${shape.rateBitsPerSec / BITS_PER_MBIT} Mbit/s`;
+  const describe = `${WAN_PROFILE}: ${rate}, ${shape.roundTripMs} ms, ${shape.lossPercent} % loss`;
+  const emulatedNetwork: EmulatedWanSpec = { describe, addresses, enterB: enter.b };
   const program = process.argv[1];
   assert(program !== undefined, 'a command line runs a program');
   const ownCommand = [
@@ -83,22 +83,22 @@ async function runInside(wan: Wan, args: readonly string[]): Promise<number> {
     'demo',
     ...args,
     '--inside',
-    JSON.stringify(inside),
+    JSON.stringify(emulatedNetwork),
   ];
   const [first = '', ...rest] = [...enter.a, ...ownCommand];
   const child = spawn(first, rest, {
     stdio: 'inherit',
     env: { ...process.env, DWCP_NO_SETUP: '1' },
   });
-  const ended = new Promise<number>((resolve, reject) => {
+  const exitCode = new Promise<number>((resolve, reject) => {
     child.once('error', reject);
     child.once('exit', (code, signal) =>
-      resolve(signal === null ? (code ?? 1) : EXIT_SIGNALLED + constants.signals[signal]),
+      resolve(signal === null ? (code ?? 1) : SIGNAL_EXIT_CODE_BASE + constants.signals[signal]),
     );
   });
   const stop = async (): Promise<void> => {
     if (child.exitCode === null && child.signalCode === null) child.kill('SIGTERM');
-    await ended;
+    await exitCode;
   };
-  return await cleanedUp(stop, () => ended);
+  return await withCleanUp(stop, () => exitCode);
 }

@@ -7,19 +7,19 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../api.ts';
-import { firmwareGuest } from '../../lab/firmware-guest.ts';
-import { linuxMachine } from '../../lab/linux-guest.ts';
+import { buildFirmwareGuest } from '../../lab/firmware-guest.ts';
+import { prepareLinuxVm } from '../../lab/linux-guest.ts';
 
 const MIB = 2 ** 20;
 /**
  * This timeout is rarely reached: when KVM cannot run the firmware, QEMU nearly always exits at
  * once.
  */
-const FIRMWARE_WITHIN_MS = 30_000;
+const FIRMWARE_BOOT_TIMEOUT_MS = 30_000;
 /**
  * Linux boots in a second or two under KVM. Under a paravirtual KVM it hangs without any output.
  */
-const LINUX_WITHIN_MS = 6_000;
+const LINUX_BOOT_TIMEOUT_MS = 6_000;
 const OUTPUT_CHARS_KEPT = 1000;
 
 /**
@@ -29,41 +29,59 @@ export async function whyNoKvm(qemu: QemuBinary, signal?: AbortSignal): Promise<
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-kvm-trial-'));
   try {
     const size = { memoryBytes: 8 * MIB, dirtyBytesPerSec: 0 };
-    const args = await firmwareGuest(join(directory, 'firmware.bin'), size);
-    return await boot({ qemu, args, sign: 'tick', withinMs: FIRMWARE_WITHIN_MS, signal });
+    const args = await buildFirmwareGuest(join(directory, 'firmware.bin'), size);
+    return await whyBootFails({
+      qemu,
+      args,
+      bootMarker: 'tick',
+      timeoutMs: FIRMWARE_BOOT_TIMEOUT_MS,
+      signal,
+    });
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
 }
 
 /** Null when Linux reaches its first process under KVM, and otherwise the reason. */
-export async function whyNoLinux(signal?: AbortSignal): Promise<string | null> {
-  const { qemu, args } = await linuxMachine('counter', 128 * MIB, '', 'kvm');
-  return await boot({ qemu, args, sign: 'ready', withinMs: LINUX_WITHIN_MS, signal });
+export async function whyLinuxFailsOnKvm(signal?: AbortSignal): Promise<string | null> {
+  const { qemu, args } = await prepareLinuxVm('counter', 128 * MIB, '', 'kvm');
+  return await whyBootFails({
+    qemu,
+    args,
+    bootMarker: 'ready',
+    timeoutMs: LINUX_BOOT_TIMEOUT_MS,
+    signal,
+  });
 }
 
-interface Boot {
+interface TrialBootOptions {
   readonly qemu: QemuBinary;
   readonly args: readonly string[];
   /** What the guest prints on its serial port once it runs. */
-  readonly sign: string;
-  readonly withinMs: number;
+  readonly bootMarker: string;
+  readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
 }
 
 /** Settles only after QEMU has exited. */
-function boot({ qemu, args, sign, withinMs, signal }: Boot): Promise<string | null> {
-  const toPipe = args.map((arg, at) => (args[at - 1] === '-serial' ? 'stdio' : arg));
-  const child = spawn(qemu.binary, [...qemu.args, ...toPipe], {
+function whyBootFails({
+  qemu,
+  args,
+  bootMarker,
+  timeoutMs,
+  signal,
+}: TrialBootOptions): Promise<string | null> {
+  const stdioSerialArgs = args.map((arg, at) => (args[at - 1] === '-serial' ? 'stdio' : arg));
+  const child = spawn(qemu.binary, [...qemu.args, ...stdioSerialArgs], {
     env: { ...process.env, ...qemu.env },
     stdio: ['ignore', 'pipe', 'pipe'],
     killSignal: 'SIGKILL',
-    timeout: withinMs,
+    timeout: timeoutMs,
     signal,
   });
   let [serial, errors, hasBooted] = ['', '', false];
   child.stdout.setEncoding('latin1').on('data', (text: string) => {
-    hasBooted ||= (serial + text).includes(sign);
+    hasBooted ||= (serial + text).includes(bootMarker);
     serial = (serial + text).slice(-OUTPUT_CHARS_KEPT);
     if (hasBooted) child.kill('SIGKILL');
   });
@@ -78,8 +96,10 @@ function boot({ qemu, args, sign, withinMs, signal }: Boot): Promise<string | nu
       const errorText = errors
         .split('\n')
         .find((line) => line !== '' && !line.includes('warning:'));
-      const end = child.killed ? `no sign of life within ${withinMs / 1000} s` : 'QEMU exited';
-      resolve(hasBooted ? null : (errorText ?? end));
+      const fallbackReason = child.killed
+        ? `no sign of life within ${timeoutMs / 1000} s`
+        : 'QEMU exited';
+      resolve(hasBooted ? null : (errorText ?? fallbackReason));
     });
   });
 }

@@ -4,11 +4,11 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type DomainPlan, serialFile } from '../../../bench/libvirt/cluster/domains.ts';
 import { type LabOptions, LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
-import { checkout } from '../../system/checkout.ts';
 import type { DemoCluster } from '../../lab/cluster.ts';
 import { runScript } from '../../lab/linux-guest.ts';
 import { TickWatch } from '../../lab/tick-watch.ts';
-import { type DemoOptions, GUEST } from './scenario.ts';
+import { checkout } from '../../util/checkout.ts';
+import { DEMO_VM_NAME, type DemoOptions } from './scenario.ts';
 
 export interface LibvirtDemo {
   readonly cluster: Pick<DemoCluster, 'clients' | 'stop'>;
@@ -16,7 +16,7 @@ export interface LibvirtDemo {
   /** Starts the domain with virsh, and adopts it. */
   start(): Promise<void>;
   /** What `virsh list` shows on each host. */
-  askVirsh(): Promise<readonly string[]>;
+  listDomainsByHost(): Promise<readonly string[]>;
 }
 
 export async function startLibvirtDemo(
@@ -44,7 +44,7 @@ export async function startLibvirtDemo(
   }
   const hosts = [lab.host('a'), lab.host('b')];
   const plan: DomainPlan = {
-    name: GUEST,
+    name: DEMO_VM_NAME,
     system: 'linux',
     sharedRam: 'file',
     memoryBytes,
@@ -54,12 +54,12 @@ export async function startLibvirtDemo(
   const clients = new Map(lab.hosts.map(({ name }) => [name, lab.client(name)]));
   return {
     cluster: { clients, stop: () => lab.stop() },
-    watch: new TickWatch([], () => hosts.map((host) => serialFile(host, GUEST))),
+    watch: new TickWatch([], () => hosts.map((host) => serialFile(host, DEMO_VM_NAME))),
     async start() {
       await lab.launch('a', plan);
-      await lab.client('a').adoptDomain({ name: GUEST });
+      await lab.client('a').adoptDomain({ name: DEMO_VM_NAME });
     },
-    async askVirsh() {
+    async listDomainsByHost() {
       const lines = hosts.map(async (host) => {
         const names = await host.virsh('list', '--name');
         return `virsh list on ${host.name}: ${names || 'no domain'}`;

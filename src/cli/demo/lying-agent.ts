@@ -2,7 +2,7 @@
 import { Command } from 'commander';
 import { realDependencies } from '../../actors/assembly/real-dependencies.ts';
 import { startNodeFrom } from '../../actors/assembly/start.ts';
-import { groupOf } from '../../actors/consensus/engine.ts';
+import { consensusGroupNameOf } from '../../actors/consensus/engine.ts';
 import { votersOf } from '../../actors/consensus/voters.ts';
 import { createPbftDependencies } from '../../actors/pbft/open.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
@@ -15,8 +15,8 @@ import { equivocator } from './equivocator.ts';
 
 /** The host that gets the false votes. */
 const DECEIVED_HOST = 'b';
-const CLAIM_EVERY_MS = 300;
-const TIMEOUT_MS = 5_000;
+const CLAIM_INTERVAL_MS = 300;
+const CLAIM_TIMEOUT_MS = 5_000;
 
 async function lyingLibrary(): Promise<Library> {
   const library = await loadLibrary();
@@ -26,12 +26,14 @@ async function lyingLibrary(): Promise<Library> {
       const disk = new NodeDisk(options.dataDir);
       return await startNodeFrom(options, {
         ...realDependencies(options),
-        onSpawned: ({ ownership }) => claimAll(options.id, ownership),
+        onSpawned: ({ ownership }) => keepClaimingOthersVms(options.id, ownership),
         makePbft: () => ({
           open: (storage, identity) => {
             const members = votersOf(options);
             const self = members.indexOf(options.id) + 1;
-            const tamper = equivocator(groupOf(members, sha256Hex), self, [DECEIVED_HOST]);
+            const tamper = equivocator(consensusGroupNameOf(members, sha256Hex), self, [
+              DECEIVED_HOST,
+            ]);
             return createPbftDependencies({ disk, storage, identity }, tamper);
           },
           close: () => toPromise<void>((done) => disk.close(done)),
@@ -42,13 +44,17 @@ async function lyingLibrary(): Promise<Library> {
 }
 
 /** Keeps claiming every other host's VM, as if that host were dead. An honest agent would refuse to propose that. */
-function claimAll(host: string, ownership: Ownership): void {
+function keepClaimingOthersVms(host: string, ownership: Ownership): void {
   const timer = setInterval(() => {
     for (const { vm, owner, epoch } of ownership.list()) {
       if (owner === host) continue;
-      ownership.propose({ type: 'claim', vm, epoch, host, operator: 'liar' }, TIMEOUT_MS, () => {});
+      ownership.propose(
+        { type: 'claim', vm, epoch, host, operator: 'liar' },
+        CLAIM_TIMEOUT_MS,
+        () => {},
+      );
     }
-  }, CLAIM_EVERY_MS);
+  }, CLAIM_INTERVAL_MS);
   timer.unref();
 }
 

@@ -5,26 +5,26 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { PAGE_ACTIONS } from '../../agent/web-ui/actions.ts';
-import { Carousel } from '../../lab/carousel.ts';
+import { RoundRobinMigrator } from '../../lab/carousel.ts';
 import { startDemoCluster } from '../../lab/cluster.ts';
-import { cleanedUp } from '../../lab/interruption.ts';
+import { withCleanUp } from '../../lab/interruption.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { integerInRange } from '../../util/input/number.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import type { DemoCommandOptions } from '../commands/demo.ts';
 import { printResult } from '../output.ts';
 
-const GUEST = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
-const INITIAL_HOSTS = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };
+const GUEST_OPTIONS = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
+const INITIAL_HOST_BY_VM = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };
 const MIGRATING_VMS = ['web', 'db'];
-const REST_MS = 2000;
+const MIGRATION_PAUSE_MS = 2000;
 
-export async function pageDemo(options: DemoCommandOptions): Promise<void> {
+export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
   const seconds = validateInput(integerInRange({ min: 1, max: 86_400 }), '--page', options.page);
   const report = (line: string) => process.stderr.write(`${line}\n`);
-  const ending = new AbortController();
-  const starting = startDemoCluster({
-    signal: ending.signal,
+  const stopController = new AbortController();
+  const clusterStarting = startDemoCluster({
+    signal: stopController.signal,
     settings: {
       page: { actions: PAGE_ACTIONS },
       group: { electionMs: options.electionMs },
@@ -32,13 +32,14 @@ export async function pageDemo(options: DemoCommandOptions): Promise<void> {
     },
   });
   const stop = async (): Promise<void> => {
-    ending.abort();
-    await (await starting.catch(() => null))?.stop();
+    stopController.abort();
+    await (await clusterStarting.catch(() => null))?.stop();
   };
-  await cleanedUp(stop, async () => {
-    const cluster = await starting;
-    const carousel = new Carousel(cluster);
-    for (const [vm, host] of Object.entries(INITIAL_HOSTS)) await carousel.board(vm, host, GUEST);
+  await withCleanUp(stop, async () => {
+    const cluster = await clusterStarting;
+    const carousel = new RoundRobinMigrator(cluster);
+    for (const [vm, host] of Object.entries(INITIAL_HOST_BY_VM))
+      await carousel.board(vm, host, GUEST_OPTIONS);
     const url = await carousel.client('a').openPage();
     const config = join(cluster.directory, 'a.yaml');
     report(
@@ -47,14 +48,14 @@ export async function pageDemo(options: DemoCommandOptions): Promise<void> {
     report(`the link works once, within a minute; for another: npx dwcp ui --config ${config}`);
     printResult(options, { url, config }, url);
     const endMs = performance.now() + seconds * 1000;
-    const circle = async (vm: string): Promise<void> => {
-      while (performance.now() < endMs && !ending.signal.aborted) {
-        const outcome = await turnOf(carousel, vm);
-        if (!ending.signal.aborted) report(`${vm}: ${outcome}`);
-        await delay(REST_MS);
+    const keepMigrating = async (vm: string): Promise<void> => {
+      while (performance.now() < endMs && !stopController.signal.aborted) {
+        const outcome = await migrateAndDescribe(carousel, vm);
+        if (!stopController.signal.aborted) report(`${vm}: ${outcome}`);
+        await delay(MIGRATION_PAUSE_MS);
       }
     };
-    await Promise.all(MIGRATING_VMS.map(circle));
+    await Promise.all(MIGRATING_VMS.map(keepMigrating));
   });
 }
 
@@ -62,7 +63,7 @@ export async function pageDemo(options: DemoCommandOptions): Promise<void> {
  * Migrates the VM once and describes the outcome. Errors are expected, since the user may cancel
  * the migration or start another.
  */
-async function turnOf(carousel: Carousel, vm: string): Promise<string> {
+async function migrateAndDescribe(carousel: RoundRobinMigrator, vm: string): Promise<string> {
   try {
     const { from, to, stoppedMs } = await carousel.turn(vm);
     return `migrated from ${from} to ${to}, downtime ${Math.round(stoppedMs)} ms`;

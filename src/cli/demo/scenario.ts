@@ -19,17 +19,18 @@ interface DemoClients {
   readonly clients: ReadonlyMap<string, DemoClient>;
 }
 
-export const GUEST = 'demo';
-const SEE_LOG = 'See the log of the agents above, and run "dwcp doctor" to check this machine.';
-const LINK_WITHIN_MS = 120_000;
-const POLL_MS = 50;
+export const DEMO_VM_NAME = 'demo';
+const SEE_LOG_HINT =
+  'See the log of the agents above, and run "dwcp doctor" to check this machine.';
+const CLUSTER_READY_TIMEOUT_MS = 120_000;
+const POLL_INTERVAL_MS = 50;
 /** A follower learns of a commit with the next heartbeat, or much later on a busy emulated machine. */
-const APPLIED_WITHIN_MS = 60_000;
+const OWNER_APPLY_TIMEOUT_MS = 60_000;
 /** How long the VM runs its workload before and after the migration. */
-const WORK_MS = 1_000;
-const WORK_POLLS_MAX = 15;
-const POSTCOPY = { allowPostcopy: true } as const;
-const COPY_DISKS = { disks: 'copy' } as const;
+const WORKLOAD_RUN_MS = 1_000;
+const PROGRESS_POLLS_MAX = 15;
+const POSTCOPY_OPTIONS = { allowPostcopy: true } as const;
+const COPY_DISKS_OPTIONS = { disks: 'copy' } as const;
 
 export interface DemoOptions {
   readonly guest: GuestKind;
@@ -122,29 +123,29 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
   options.report(`agents started: ${[...cluster.clients.keys()].join(', ')}`);
   const { watch } = options;
   await waitForLeader(cluster);
-  await (options.start?.() ?? started(source, options));
+  await (options.start?.() ?? startDemoVm(source, options));
   const { mode } = await waitForLink(cluster, 'a', 'b');
   await watch?.ready();
-  options.report(`VM "${GUEST}" is running on a; migrating it to b`);
-  await delay(WORK_MS);
+  options.report(`VM "${DEMO_VM_NAME}" is running on a; migrating it to b`);
+  await delay(WORKLOAD_RUN_MS);
   watch?.reset();
   const before = await findSoleOwner(cluster, watch);
-  const owned = await ownerInLog(cluster, before.node, options);
+  const loggedBefore = await waitForLoggedOwner(cluster, before.node, options);
   const receipt = await source.migrate(
-    GUEST,
+    DEMO_VM_NAME,
     {
       to: 'b',
       profile: options.profile,
-      ...(options.disk ? COPY_DISKS : {}),
-      ...(options.allowPostcopy ? POSTCOPY : verification(mode)),
+      ...(options.disk ? COPY_DISKS_OPTIONS : {}),
+      ...(options.allowPostcopy ? POSTCOPY_OPTIONS : verifyOptionsFor(mode)),
     },
     options.onProgress,
   );
   const after = await waitForWorkingOwner(cluster, watch);
-  const now = await ownerInLog(cluster, after.node, options);
-  const owner = { before: owned.owner, after: now.owner, epoch: now.epoch };
+  const loggedAfter = await waitForLoggedOwner(cluster, after.node, options);
+  const owner = { before: loggedBefore.owner, after: loggedAfter.owner, epoch: loggedAfter.epoch };
   const peer = await waitForLink(cluster, 'a', 'b');
-  const document = describe(options, mode, receipt, before, after, owner, peer);
+  const document = buildDemoDocument(options, mode, receipt, before, after, owner, peer);
   return options.disk ? await runWithReturnMigration(cluster, options, document) : document;
 }
 
@@ -154,10 +155,10 @@ async function runWithReturnMigration(
   document: DemoDocument,
 ): Promise<DemoDocument> {
   options.report('migrating it back, copying only the disk blocks written since');
-  const migrateOptions = { to: 'a', profile: options.profile, ...COPY_DISKS } as const;
+  const migrateOptions = { to: 'a', profile: options.profile, ...COPY_DISKS_OPTIONS } as const;
   const { totalMs, wireBytes, verified, disks } = await clientOf(cluster, 'b').migrate(
-    GUEST,
-    { ...migrateOptions, ...verification(document.mode) },
+    DEMO_VM_NAME,
+    { ...migrateOptions, ...verifyOptionsFor(document.mode) },
     options.onProgress,
   );
   const after = await waitForWorkingOwner(cluster, options.watch);
@@ -170,7 +171,7 @@ async function runWithReturnMigration(
  * Comparing page digests takes a round trip or two, so on a high-latency link it is done after the
  * VM has resumed.
  */
-function verification(mode: string): { readonly verify?: 'after' } {
+function verifyOptionsFor(mode: string): { readonly verify?: 'after' } {
   return mode === 'internet' ? { verify: 'after' } : {};
 }
 
@@ -180,9 +181,10 @@ function verification(mode: string): { readonly verify?: 'after' } {
  * the VM reports the cause.
  */
 async function waitForLeader({ clients }: DemoClients): Promise<void> {
-  const deadlineMs = performance.now() + LINK_WITHIN_MS;
+  const deadlineMs = performance.now() + CLUSTER_READY_TIMEOUT_MS;
   for (const client of clients.values()) {
-    while (!(await knowsLeader(client)) && performance.now() < deadlineMs) await delay(POLL_MS);
+    while (!(await knowsLeader(client)) && performance.now() < deadlineMs)
+      await delay(POLL_INTERVAL_MS);
   }
 }
 
@@ -198,58 +200,64 @@ async function knowsLeader(client: DemoClient): Promise<boolean> {
 /**
  * Starts the VM, retrying while there is no quorum, because the cluster may lose its leader again.
  */
-async function started(source: DemoClient, { guest, guestOptions }: DemoOptions): Promise<void> {
-  const deadlineMs = performance.now() + LINK_WITHIN_MS;
+async function startDemoVm(
+  source: DemoClient,
+  { guest, guestOptions }: DemoOptions,
+): Promise<void> {
+  const deadlineMs = performance.now() + CLUSTER_READY_TIMEOUT_MS;
   for (;;) {
     try {
-      await source.startGuest(guest, GUEST, guestOptions);
+      await source.startGuest(guest, DEMO_VM_NAME, guestOptions);
       return;
     } catch (error) {
-      const isEarly = error instanceof DwcpError && error.code === 'ERR_DWCP_NO_QUORUM';
-      if (!isEarly || performance.now() > deadlineMs) throw error;
+      const lacksQuorum = error instanceof DwcpError && error.code === 'ERR_DWCP_NO_QUORUM';
+      if (!lacksQuorum || performance.now() > deadlineMs) throw error;
     }
-    await delay(POLL_MS * 10);
+    await delay(POLL_INTERVAL_MS * 10);
   }
 }
 
-/** Waits until both hosts have applied `runsOn` as the owner. Throws `ERR_DWCP_GUEST_STATE` on a time-out. */
-async function ownerInLog(
+/** Waits until both hosts have applied `runningHost` as the owner. Throws `ERR_DWCP_GUEST_STATE` on a time-out. */
+async function waitForLoggedOwner(
   cluster: DemoClients,
-  runsOn: string,
-  { appliedWithinMs = APPLIED_WITHIN_MS }: DemoOptions,
+  runningHost: string,
+  { appliedWithinMs = OWNER_APPLY_TIMEOUT_MS }: DemoOptions,
 ): Promise<VmOwner> {
   const deadlineMs = performance.now() + appliedWithinMs;
   let observedOwners: readonly (VmOwner | undefined)[] = [];
   while (performance.now() < deadlineMs) {
     const statuses = await Promise.all(['a', 'b'].map((node) => clientOf(cluster, node).status()));
-    observedOwners = statuses.map(({ owners }) => owners.find(({ vm }) => vm === GUEST));
+    observedOwners = statuses.map(({ owners }) => owners.find(({ vm }) => vm === DEMO_VM_NAME));
     const [one, other] = observedOwners;
     const isAgreed = one !== undefined && one.owner === other?.owner && one.epoch === other.epoch;
-    if (isAgreed && one.owner === runsOn) return one;
-    await delay(POLL_MS);
+    if (isAgreed && one.owner === runningHost) return one;
+    await delay(POLL_INTERVAL_MS);
   }
   const owners = observedOwners.map((each) =>
     each ? `${each.owner} (ownership version ${each.epoch})` : 'nobody',
   );
   throw new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `the demo hosts do not both record where VM "${GUEST}" is: it runs on host ${runsOn}, but the cluster lists its owner as ${owners.join(' according to host a, and as ')} according to host b`,
-    { hint: SEE_LOG },
+    `the demo hosts do not both record where VM "${DEMO_VM_NAME}" is: it runs on host ${runningHost}, but the cluster lists its owner as ${owners.join(' according to host a, and as ')} according to host b`,
+    { hint: SEE_LOG_HINT },
   );
 }
 
-interface Owner {
+interface ObservedOwner {
   readonly node: string;
   readonly guest: GuestStatus;
   readonly workload: Workload | null;
 }
 
 /** Asks every agent where the VM runs, and throws unless exactly one host runs it. */
-async function findSoleOwner(cluster: DemoClients, watch: WorkloadWatch | null): Promise<Owner> {
-  const owners: Owner[] = [];
+async function findSoleOwner(
+  cluster: DemoClients,
+  watch: WorkloadWatch | null,
+): Promise<ObservedOwner> {
+  const owners: ObservedOwner[] = [];
   for (const [node, client] of cluster.clients) {
     for (const guest of await client.guests()) {
-      if (guest.name !== GUEST || guest.state !== 'running') continue;
+      if (guest.name !== DEMO_VM_NAME || guest.state !== 'running') continue;
       owners.push({ node, guest, workload: watch?.report() ?? guest.workload });
     }
   }
@@ -258,8 +266,8 @@ async function findSoleOwner(cluster: DemoClients, watch: WorkloadWatch | null):
   const where = owners.map((each) => each.node).join(', ') || 'nowhere';
   throw new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `VM "${GUEST}" should run on exactly one host, but runs on: ${where}`,
-    { hint: SEE_LOG },
+    `VM "${DEMO_VM_NAME}" should run on exactly one host, but runs on: ${where}`,
+    { hint: SEE_LOG_HINT },
   );
 }
 
@@ -267,27 +275,27 @@ async function findSoleOwner(cluster: DemoClients, watch: WorkloadWatch | null):
 async function waitForWorkingOwner(
   cluster: DemoClients,
   watch: DemoOptions['watch'],
-): Promise<Owner> {
+): Promise<ObservedOwner> {
   const { workload } = await findSoleOwner(cluster, watch);
-  for (let attempt = 0; attempt < WORK_POLLS_MAX; attempt += 1) {
-    await delay(WORK_MS);
+  for (let attempt = 0; attempt < PROGRESS_POLLS_MAX; attempt += 1) {
+    await delay(WORKLOAD_RUN_MS);
     const after = await findSoleOwner(cluster, watch);
     if (workload === null || after.workload === null) return after;
     if (after.workload.operations > workload.operations) return after;
   }
   throw new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
-    `VM "${GUEST}" has made no progress since its migration: the test workload in it is stuck at ${workload?.operations} completed operations`,
-    { hint: SEE_LOG },
+    `VM "${DEMO_VM_NAME}" has made no progress since its migration: the test workload in it is stuck at ${workload?.operations} completed operations`,
+    { hint: SEE_LOG_HINT },
   );
 }
 
-function describe(
+function buildDemoDocument(
   options: DemoOptions,
   mode: string,
   receipt: MigrationReceipt,
-  before: Owner,
-  after: Owner,
+  before: ObservedOwner,
+  after: ObservedOwner,
   owner: DemoDocument['owner'],
   peer: PeerStatus,
 ): DemoDocument {
@@ -332,18 +340,18 @@ function describe(
 }
 
 async function waitForLink(cluster: DemoClients, from: string, to: string): Promise<PeerStatus> {
-  const deadlineMs = performance.now() + LINK_WITHIN_MS;
+  const deadlineMs = performance.now() + CLUSTER_READY_TIMEOUT_MS;
   while (performance.now() < deadlineMs) {
     const { peers } = await clientOf(cluster, from).status();
     const peer = peers.find((each) => each.id === to && each.connected);
     if (peer !== undefined) return peer;
-    await delay(POLL_MS);
+    await delay(POLL_INTERVAL_MS);
   }
   throw new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
     `the demo hosts ${from} and ${to} could not connect to each other`,
     {
-      hint: SEE_LOG,
+      hint: SEE_LOG_HINT,
     },
   );
 }

@@ -13,10 +13,15 @@ export function okFinding(name: string, value: string): Finding {
   return { name, status: 'ok', value, fix: null, required: false };
 }
 
-export function warning(name: string, value: string, fix: string): Finding {
+export function warningFinding(name: string, value: string, fix: string): Finding {
   return { name, status: 'warn', value, fix, required: false };
 }
 
-export function missing(name: string, value: string, fix: string, required = false): Finding {
+export function missingFinding(
+  name: string,
+  value: string,
+  fix: string,
+  required = false,
+): Finding {
   return { name, status: 'missing', value, fix, required };
 }

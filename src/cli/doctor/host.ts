@@ -20,10 +20,10 @@ import {
   type RdmaPorts,
   rdmaPorts,
 } from '../../native.ts';
-import type { KernelTracking } from '../../ports/memory.ts';
-import { HOST_FILES, type HostFiles, orNull } from '../../system/host-files.ts';
+import type { KernelTrackingBackend } from '../../ports/memory.ts';
+import { HOST_FILES, type HostFiles, nullOnError } from '../../system/host-files.ts';
 
-const TIMEOUT_MS = 5_000;
+const PROGRAM_TIMEOUT_MS = 5_000;
 
 export interface DoctorHost extends HostFiles {
   readonly nodeVersion: string;
@@ -34,14 +34,14 @@ export interface DoctorHost extends HostFiles {
   realPath(path: string): string;
   /** Checks for both read and write access. */
   access(path: string): 'usable' | 'denied' | 'absent';
-  run(program: Program): ProgramEnd;
+  run(program: ProgramInvocation): ProgramResult;
   /**
    * The free space and type of the file system that contains `path`, or null if the path does not
    * exist.
    */
-  fileSystem(path: string): FileSystem | null;
+  fileSystem(path: string): FileSystemStats | null;
   /** Tests a method of dirty page tracking. Throws the kernel's error if it does not work. */
-  tryWriteTracking(backend: KernelTracking | 'outside'): void;
+  tryWriteTracking(backend: KernelTrackingBackend | 'outside'): void;
   /** Tries a tmpfs with huge pages, as for a VM's RAM. Returns null on success, otherwise the reason. */
   tryHugeTmpfs(): string | null;
   /** The ports that the RDMA libraries see. The kernel may have more. */
@@ -55,21 +55,21 @@ export interface DoctorHost extends HostFiles {
   tryFreezer(parent: string): string | null;
 }
 
-export interface Program {
+export interface ProgramInvocation {
   readonly command: string;
   readonly args: readonly string[];
   readonly input?: string;
   readonly environment?: Readonly<Record<string, string>>;
 }
 
-export interface ProgramEnd {
+export interface ProgramResult {
   /** The program exited in time with status 0. */
   readonly succeeded: boolean;
-  readonly output: string;
-  readonly errors: string;
+  readonly stdout: string;
+  readonly stderr: string;
 }
 
-export interface FileSystem {
+export interface FileSystemStats {
   readonly freeBytes: number;
   readonly type: number;
 }
@@ -81,11 +81,11 @@ export function thisHost(): DoctorHost {
     isRoot: process.getuid?.() === 0,
     cpuModels: cpus().map((cpu) => cpu.model),
     ...HOST_FILES,
-    realPath: (path) => orNull(() => realpathSync(path)) ?? path,
+    realPath: (path) => nullOnError(() => realpathSync(path)) ?? path,
     access: accessOf,
     run: runProgram,
     fileSystem: (path) =>
-      orNull(() => {
+      nullOnError(() => {
         const { bavail, bsize, type } = statfsSync(path);
         return { freeBytes: bavail * bsize, type };
       }),
@@ -93,7 +93,7 @@ export function thisHost(): DoctorHost {
     tryHugeTmpfs: hugeTmpfsProblem,
     rdmaPorts,
     aesGcmLibraries,
-    tryFreezer: freezeGroup,
+    tryFreezer: tryFreezeCgroup,
   };
 }
 
@@ -102,40 +102,40 @@ function accessOf(path: string): 'usable' | 'denied' | 'absent' {
     accessSync(path, constants.R_OK | constants.W_OK);
     return 'usable';
   } catch (error) {
-    return codeOf(error) === 'ENOENT' ? 'absent' : 'denied';
+    return errnoOf(error) === 'ENOENT' ? 'absent' : 'denied';
   }
 }
 
 /** Runs a program with a timeout, so that a hanging program cannot hang the doctor. */
-function runProgram(program: Program): ProgramEnd {
+function runProgram(program: ProgramInvocation): ProgramResult {
   const result = spawnSync(program.command, program.args, {
     encoding: 'utf8',
-    timeout: TIMEOUT_MS,
+    timeout: PROGRAM_TIMEOUT_MS,
     killSignal: 'SIGKILL',
     input: program.input ?? '',
     env: { ...process.env, ...program.environment },
   });
   const succeeded = result.error === undefined && result.status === 0;
-  return { succeeded, output: result.stdout ?? '', errors: result.stderr ?? '' };
+  return { succeeded, stdout: result.stdout ?? '', stderr: result.stderr ?? '' };
 }
 
-function freezeGroup(parent: string): string | null {
+function tryFreezeCgroup(parent: string): string | null {
   const group = join(parent, `dwcp-doctor-${process.pid}`);
   try {
     mkdirSync(group);
   } catch (error) {
-    return codeOf(error);
+    return errnoOf(error);
   }
   try {
     writeFileSync(join(group, 'cgroup.freeze'), '1');
     return null;
   } catch (error) {
-    return codeOf(error);
+    return errnoOf(error);
   } finally {
     rmdirSync(group);
   }
 }
 
-function codeOf(error: unknown): string {
+function errnoOf(error: unknown): string {
   return (error as NodeJS.ErrnoException).code ?? String(error);
 }

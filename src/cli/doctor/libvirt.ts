@@ -2,93 +2,93 @@
 
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { formatEndpoint, parseEndpoints } from '../../protocols/relay/endpoint.ts';
-import { type Finding, missing, okFinding, warning } from './finding.ts';
+import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
-import { daemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';
-import { probeKernel, probeSharedRam } from './shared-ram.ts';
+import { libvirtDaemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';
+import { probeKernelTracking, probeSharedRam } from './shared-ram.ts';
 
-const DAEMON_CONF = '/etc/libvirt/libvirtd.conf';
+const LIBVIRTD_CONF = '/etc/libvirt/libvirtd.conf';
 /** libvirt's own defaults. */
-const PORT_MIN = '49152';
-const PORT_MAX = '49215';
-const KEEPALIVE_SECONDS = 5;
-const KEEPALIVE_COUNT = 5;
+const DEFAULT_MIGRATION_PORT_MIN = '49152';
+const DEFAULT_MIGRATION_PORT_MAX = '49215';
+const DEFAULT_KEEPALIVE_SECONDS = 5;
+const DEFAULT_KEEPALIVE_COUNT = 5;
 
-type Conf = ReadonlyMap<string, string>;
+type ConfSettings = ReadonlyMap<string, string>;
 
 export function probeLibvirt(host: DoctorHost, socket: string): readonly Finding[] {
   const relayArguments = relayCommandLines(host);
   const findings = [probeDaemon(host), ...probeDomains(host, socket)];
   const isOnlyRelay = relayArguments.length > 0 && host.readText(DEFAULT_CONFIG_FILE) === null;
-  if (!isOnlyRelay) findings.push(...probeSharedRam(host), probeKernel(host));
+  if (!isOnlyRelay) findings.push(...probeSharedRam(host), probeKernelTracking(host));
   // Only `virsh migrate` needs a relay, so a host without one lacks nothing.
   if (relayArguments.length === 0) return findings;
   findings.push(probeRelay(relayArguments));
   if (host.readText(QEMU_CONF) === null && host.access(QEMU_CONF) === 'denied') {
     return [
       ...findings,
-      warning(
+      warningFinding(
         'qemu.conf',
         `${QEMU_CONF} is not readable by this user`,
         'sudo dwcp doctor --libvirt',
       ),
     ];
   }
-  const qemu = confOf(host, QEMU_CONF);
+  const qemuConf = readConfFile(host, QEMU_CONF);
   return [
     ...findings,
-    probeAddress(qemu, relayArguments),
-    probeTls(qemu),
-    probeKeepalive(confOf(host, DAEMON_CONF)),
+    probeMigrationAddress(qemuConf, relayArguments),
+    probeTls(qemuConf),
+    probeKeepalive(readConfFile(host, LIBVIRTD_CONF)),
   ];
 }
 
 function probeDaemon(host: DoctorHost): Finding {
   const virsh = host.run({ command: 'virsh', args: ['--version'] });
   if (!virsh.succeeded) {
-    return missing(
+    return missingFinding(
       'libvirt',
       'no virsh on this machine',
       'apt-get install libvirt-daemon-system libvirt-clients',
       true,
     );
   }
-  const { succeeded, errors } = host.run({
+  const { succeeded, stderr } = host.run({
     command: 'virsh',
     args: ['--readonly', '-c', 'qemu:///system', 'uri'],
   });
-  if (succeeded) return okFinding('libvirt', `${virsh.output.trim()} answers`);
-  const why = errors.trim().split('\n').at(-1) || 'no answer';
-  return missing('libvirt', why, `systemctl restart ${daemonUnit(host)}`, true);
+  if (succeeded) return okFinding('libvirt', `${virsh.stdout.trim()} answers`);
+  const why = stderr.trim().split('\n').at(-1) || 'no answer';
+  return missingFinding('libvirt', why, `systemctl restart ${libvirtDaemonUnit(host)}`, true);
 }
 
 function probeRelay(args: readonly string[]): Finding {
-  const list = (option: string): string => valuesOf(args, option).join(' ') || 'nothing';
+  const list = (option: string): string => optionValuesOf(args, option).join(' ') || 'nothing';
   return okFinding('relay', `forwards ${list('--forward')}; accepts ${list('--accept')}`);
 }
 
-function probeAddress(qemu: Conf, relayArguments: readonly string[]): Finding {
+function probeMigrationAddress(qemuConf: ConfSettings, relayArguments: readonly string[]): Finding {
   const name = 'migration address';
   const [migrationHost = '', address = ''] = [
-    qemu.get('migration_host'),
-    qemu.get('migration_address'),
+    qemuConf.get('migration_host'),
+    qemuConf.get('migration_address'),
   ];
   if (!migrationHost.startsWith('127.') || !address.startsWith('127.')) {
-    return warning(
+    return warningFinding(
       name,
       'a migration to this host uses the relay only with --migrateuri and --listen-address',
       `Set migration_host and migration_address in ${QEMU_CONF} to an address such as 127.0.1.2.`,
     );
   }
-  const range = `${address}:${qemu.get('migration_port_min') ?? PORT_MIN}-${qemu.get('migration_port_max') ?? PORT_MAX}`;
+  const range = `${address}:${qemuConf.get('migration_port_min') ?? DEFAULT_MIGRATION_PORT_MIN}-${qemuConf.get('migration_port_max') ?? DEFAULT_MIGRATION_PORT_MAX}`;
   const accepted = new Set(
-    valuesOf(relayArguments, '--accept')
+    optionValuesOf(relayArguments, '--accept')
       .flatMap((text) => parseEndpoints(text) ?? [])
       .map(formatEndpoint),
   );
-  return parseEndpoints(range)?.every((place) => accepted.has(formatEndpoint(place)))
+  return parseEndpoints(range)?.every((endpoint) => accepted.has(formatEndpoint(endpoint)))
     ? okFinding(name, `sources connect to ${migrationHost}, and the relay accepts ${range}`)
-    : missing(
+    : missingFinding(
         name,
         `QEMUs listen on ${range}, which no relay accepts`,
         `dwcp relay ... --accept ${range}`,
@@ -96,9 +96,9 @@ function probeAddress(qemu: Conf, relayArguments: readonly string[]): Finding {
       );
 }
 
-function probeTls(qemu: Conf): Finding {
-  return qemu.get('migrate_tls_force') === '1'
-    ? warning(
+function probeTls(qemuConf: ConfSettings): Finding {
+  return qemuConf.get('migrate_tls_force') === '1'
+    ? warningFinding(
         'migration tls',
         'forced: the relay can neither compress nor skip known pages',
         `Set migrate_tls_force = 0 in ${QEMU_CONF} if all migrations use the relay, which encrypts.`,
@@ -106,18 +106,18 @@ function probeTls(qemu: Conf): Finding {
     : okFinding('migration tls', 'not forced; the relay encrypts');
 }
 
-function probeKeepalive(daemon: Conf): Finding {
-  const seconds = Number(daemon.get('keepalive_interval') ?? KEEPALIVE_SECONDS);
+function probeKeepalive(daemonConf: ConfSettings): Finding {
+  const seconds = Number(daemonConf.get('keepalive_interval') ?? DEFAULT_KEEPALIVE_SECONDS);
   if (seconds <= 0) return okFinding('keepalive', 'off: libvirtd survives a network outage');
-  const count = Number(daemon.get('keepalive_count') ?? KEEPALIVE_COUNT);
-  return warning(
+  const count = Number(daemonConf.get('keepalive_count') ?? DEFAULT_KEEPALIVE_COUNT);
+  return warningFinding(
     'keepalive',
     `libvirtd drops its own connection after an outage of ${seconds * (count + 1)} s`,
-    `Set keepalive_interval = -1 in ${DAEMON_CONF}, and use virsh --keepalive-interval 0.`,
+    `Set keepalive_interval = -1 in ${LIBVIRTD_CONF}, and use virsh --keepalive-interval 0.`,
   );
 }
 
-function confOf(host: DoctorHost, path: string): Conf {
+function readConfFile(host: DoctorHost, path: string): ConfSettings {
   const settings = (host.readText(path) ?? '').matchAll(
     /^[ \t]*(\w+)[ \t]*=[ \t]*["']?([^"'#\s]*)/gm,
   );
@@ -130,13 +130,13 @@ function confOf(host: DoctorHost, path: string): Conf {
  */
 function relayCommandLines(host: DoctorHost): readonly string[] {
   return host
-    .names('/proc')
+    .listDirectory('/proc')
     .filter((name) => /^\d+$/.test(name))
     .map((pid) => host.readText(`/proc/${pid}/cmdline`) ?? '')
     .filter((line) => /dwcp(?:\.js)?\0relay\0/.test(line))
     .flatMap((line) => line.replace(/(\0--[\w-]+)=/g, '$1\0').split('\0'));
 }
 
-function valuesOf(args: readonly string[], option: string): readonly string[] {
+function optionValuesOf(args: readonly string[], option: string): readonly string[] {
   return [...new Set(args.filter((_, index) => args[index - 1] === option))];
 }

@@ -1,26 +1,26 @@
 /** Checks the kernel, CPU, cipher, clock source, process limits and cgroup freezer. */
 import { isKernelTooOld } from '../../hypervisors/vmm/direct/host-tracking.ts';
-import { type Finding, missing, okFinding, warning } from './finding.ts';
+import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** CPU features that the native page routines use when available. Each has a slower fallback. */
-const WANTED_FLAGS = ['sse4_2', 'avx2', 'pclmulqdq', 'aes', 'avx512vl', 'vpclmulqdq'] as const;
+const WANTED_CPU_FLAGS = ['sse4_2', 'avx2', 'pclmulqdq', 'aes', 'avx512vl', 'vpclmulqdq'] as const;
 /** Enough for 512 streams to each of a few peers, plus the descriptors that Node.js itself uses. */
 const OPEN_FILES_WANTED = 4096;
 /** Clock sources that are read in user space. The others cost a device access per reading. */
-const FAST_CLOCKS: ReadonlySet<string> = new Set([
+const FAST_CLOCK_SOURCES: ReadonlySet<string> = new Set([
   'tsc',
   'kvm-clock',
   'hyperv_clocksource_tsc_page',
 ]);
-const CLOCK_SOURCE = '/sys/devices/system/clocksource/clocksource0';
+const CLOCK_SOURCE_DIRECTORY = '/sys/devices/system/clocksource/clocksource0';
 
 export function probeMachine(host: DoctorHost): readonly Finding[] {
   return [
-    probeNode(host),
+    probeNodeVersion(host),
     probeKernel(host),
     probeCores(host),
-    probeFlags(host),
+    probeCpuFlags(host),
     probeCipher(host),
     probeClock(host),
     probeOpenFiles(host),
@@ -28,17 +28,17 @@ export function probeMachine(host: DoctorHost): readonly Finding[] {
   ];
 }
 
-function probeNode(host: DoctorHost): Finding {
+function probeNodeVersion(host: DoctorHost): Finding {
   const major = Number(/^v?(\d+)/.exec(host.nodeVersion)?.[1]);
   return major >= 20
     ? okFinding('node', host.nodeVersion)
-    : missing('node', host.nodeVersion, 'Install Node.js 20 or newer.', true);
+    : missingFinding('node', host.nodeVersion, 'Install Node.js 20 or newer.', true);
 }
 
 function probeKernel(host: DoctorHost): Finding {
   if (!isKernelTooOld(host.kernelRelease)) return okFinding('kernel', host.kernelRelease);
   const fix = 'Linux 6.7 or newer brings PAGEMAP_SCAN, the cheapest dirty tracking.';
-  return warning('kernel', host.kernelRelease, fix);
+  return warningFinding('kernel', host.kernelRelease, fix);
 }
 
 function probeCores(host: DoctorHost): Finding {
@@ -50,13 +50,13 @@ function cpuFlags(host: DoctorHost): ReadonlySet<string> {
   return new Set(line.split(' '));
 }
 
-function probeFlags(host: DoctorHost): Finding {
+function probeCpuFlags(host: DoctorHost): Finding {
   const flags = cpuFlags(host);
-  const has = WANTED_FLAGS.filter((flag) => flags.has(flag));
-  const value = has.length === 0 ? 'none that dwcp uses' : has.join(' ');
-  return has.includes('sse4_2')
+  const presentFlags = WANTED_CPU_FLAGS.filter((flag) => flags.has(flag));
+  const value = presentFlags.length === 0 ? 'none that dwcp uses' : presentFlags.join(' ');
+  return presentFlags.includes('sse4_2')
     ? okFinding('cpu flags', value)
-    : warning(
+    : warningFinding(
         'cpu flags',
         value,
         'Without sse4_2 CRC32C runs in software; expose it to this machine if it is a VM.',
@@ -74,65 +74,66 @@ function probeCipher(host: DoctorHost): Finding {
   if (libraries.length > 1 || !cpuFlags(host).has('vaes')) return okFinding('AES-GCM', value);
   const fix =
     'libgcrypt 1.10 or newer may be faster on this CPU: apt-get install libgcrypt20. FIPS mode and DWCP_AES_GCM=openssl rule it out.';
-  return warning('AES-GCM', value, fix);
+  return warningFinding('AES-GCM', value, fix);
 }
 
 function probeClock(host: DoctorHost): Finding {
   const name = 'clock source';
-  const current = host.readText(`${CLOCK_SOURCE}/current_clocksource`);
-  const available = host.readText(`${CLOCK_SOURCE}/available_clocksource`)?.split(/\s+/) ?? [];
+  const current = host.readText(`${CLOCK_SOURCE_DIRECTORY}/current_clocksource`);
+  const available =
+    host.readText(`${CLOCK_SOURCE_DIRECTORY}/available_clocksource`)?.split(/\s+/) ?? [];
   if (current === null)
-    return warning(name, 'the kernel does not say', 'mount -t sysfs sysfs /sys');
-  if (FAST_CLOCKS.has(current)) return okFinding(name, current);
-  const better = available.find((each) => FAST_CLOCKS.has(each));
+    return warningFinding(name, 'the kernel does not say', 'mount -t sysfs sysfs /sys');
+  if (FAST_CLOCK_SOURCES.has(current)) return okFinding(name, current);
+  const fastClock = available.find((each) => FAST_CLOCK_SOURCES.has(each));
   const fix =
-    better === undefined
+    fastClock === undefined
       ? 'Expose an invariant TSC to this machine if it is a VM.'
-      : `echo ${better} > ${CLOCK_SOURCE}/current_clocksource`;
-  return warning(name, `${current}: slow to read, and every chunk is timed`, fix);
+      : `echo ${fastClock} > ${CLOCK_SOURCE_DIRECTORY}/current_clocksource`;
+  return warningFinding(name, `${current}: slow to read, and every chunk is timed`, fix);
 }
 
 function probeOpenFiles(host: DoctorHost): Finding {
   const text = host.readText('/proc/self/limits') ?? '';
-  const files = /^Max open files\s+(\S+)/m.exec(text)?.[1] ?? 'unknown';
-  return files === 'unlimited' || Number(files) >= OPEN_FILES_WANTED
-    ? okFinding('open files', files)
-    : warning('open files', files, `ulimit -n ${OPEN_FILES_WANTED}`);
+  const openFilesLimit = /^Max open files\s+(\S+)/m.exec(text)?.[1] ?? 'unknown';
+  return openFilesLimit === 'unlimited' || Number(openFilesLimit) >= OPEN_FILES_WANTED
+    ? okFinding('open files', openFilesLimit)
+    : warningFinding('open files', openFilesLimit, `ulimit -n ${OPEN_FILES_WANTED}`);
 }
 
 /** Creates and freezes a real cgroup, because only that proves that the freezer works. */
 function probeFreezer(host: DoctorHost): Finding {
   const name = 'cgroup v2 freezer';
-  if (host.names('/run/systemd').includes('system')) return probeScope(host, name);
+  if (host.listDirectory('/run/systemd').includes('system')) return probeSystemdScope(host, name);
   const fix =
     'Run as root in a writable cgroup v2, or: systemd-run --scope -p Delegate=yes dwcp agent ...';
   const ownCgroup = /^0::(.*)$/m.exec(host.readText('/proc/self/cgroup') ?? '')?.[1];
   if (ownCgroup === undefined)
-    return warning(name, 'no cgroup v2; VMs stay in the cgroup of the agent', fix);
+    return warningFinding(name, 'no cgroup v2; VMs stay in the cgroup of the agent', fix);
   const mount = /^\S+ (\S+) cgroup2 /m.exec(host.readText('/proc/mounts') ?? '')?.[1];
   if (mount === undefined)
-    return warning(name, 'cgroup v2 not mounted; VMs stay in the cgroup of the agent', fix);
-  const refused = host.tryFreezer(`${mount}${ownCgroup === '/' ? '' : ownCgroup}`);
-  return refused === null
+    return warningFinding(name, 'cgroup v2 not mounted; VMs stay in the cgroup of the agent', fix);
+  const errno = host.tryFreezer(`${mount}${ownCgroup === '/' ? '' : ownCgroup}`);
+  return errno === null
     ? okFinding(name, 'a test cgroup was created and frozen')
-    : warning(name, `refused (${refused}); VMs stay in the cgroup of the agent`, fix);
+    : warningFinding(name, `refused (${errno}); VMs stay in the cgroup of the agent`, fix);
 }
 
 /**
  * Under systemd, dwcp creates no cgroup itself: each VM gets a transient scope, requested over
  * D-Bus.
  */
-function probeScope(host: DoctorHost, name: string): Finding {
-  const manager = host.isRoot ? '--system' : '--user';
+function probeSystemdScope(host: DoctorHost, name: string): Finding {
+  const managerFlag = host.isRoot ? '--system' : '--user';
   const failure = [
-    { command: 'busctl', args: [manager, 'status', 'org.freedesktop.systemd1'] },
-    { command: 'systemd-run', args: [manager, '--scope', '--quiet', 'true'] },
+    { command: 'busctl', args: [managerFlag, 'status', 'org.freedesktop.systemd1'] },
+    { command: 'systemd-run', args: [managerFlag, '--scope', '--quiet', 'true'] },
   ]
     .map((program) => host.run(program))
     .find(({ succeeded }) => !succeeded);
   if (failure === undefined) return okFinding(name, 'systemd created a transient scope');
-  const why = failure.errors.split('\n')[0] || 'no reason given';
-  return warning(
+  const why = failure.stderr.split('\n')[0] || 'no reason given';
+  return warningFinding(
     name,
     `systemd cannot create a scope (${why}); VMs stay in the cgroup of the agent`,
     'Run the agent as root on a host with D-Bus, or set KillMode=process in its unit.',

@@ -3,17 +3,20 @@
  * kernel version does not prove that it works.
  */
 
-import { readSelectedValue, SHMEM_SETTING } from '../../hypervisors/qemu/direct/huge-pages.ts';
+import {
+  readSelectedValue,
+  THP_SHMEM_SETTING_PATH,
+} from '../../hypervisors/qemu/direct/huge-pages.ts';
 import { trackingFix, trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
-import { SHARED_RAM } from '../../hypervisors/vmm/ram-arguments.ts';
-import type { KernelTracking } from '../../ports/memory.ts';
+import { SHARED_RAM_EXAMPLE_ARGS } from '../../hypervisors/vmm/ram-arguments.ts';
+import type { KernelTrackingBackend } from '../../ports/memory.ts';
 import { formatBytes } from '../../util/units.ts';
-import { type Finding, okFinding, warning } from './finding.ts';
+import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** The default demo holds 128 MiB at the source and at the destination, beside three agents. */
 const MEMORY_WANTED_BYTES = 2 ** 30;
-const SHMEM_HUGE: readonly string[] = ['always', 'within_size', 'advise', 'force'];
+const SHMEM_HUGE_PAGE_MODES: readonly string[] = ['always', 'within_size', 'advise', 'force'];
 
 export function probeMemory(host: DoctorHost): readonly Finding[] {
   return [
@@ -25,21 +28,21 @@ export function probeMemory(host: DoctorHost): readonly Finding[] {
 
 function probeDirtyTracking(host: DoctorHost): Finding {
   const name = 'dirty tracking';
-  const best = refusalOf(host, 'pagemap-scan');
-  if (best === null) {
+  const pagemapScanError = trackingErrorOf(host, 'pagemap-scan');
+  if (pagemapScanError === null) {
     return okFinding(name, 'pagemap-scan: found exactly the pages that a test wrote');
   }
-  const second = refusalOf(host, 'soft-dirty');
-  return second === null
-    ? warning(
+  const softDirtyError = trackingErrorOf(host, 'soft-dirty');
+  return softDirtyError === null
+    ? warningFinding(
         name,
-        `soft-dirty, pauses a VM briefly every round: ${best.message}`,
-        trackingFix(best, host.kernelRelease),
+        `soft-dirty, pauses a VM briefly every round: ${pagemapScanError.message}`,
+        trackingFix(pagemapScanError, host.kernelRelease),
       )
-    : warning(
+    : warningFinding(
         name,
-        `rehash, reads all memory every round: ${best.message}; ${second.message}`,
-        trackingFix(best, host.kernelRelease),
+        `rehash, reads all memory every round: ${pagemapScanError.message}; ${softDirtyError.message}`,
+        trackingFix(pagemapScanError, host.kernelRelease),
       );
 }
 
@@ -47,15 +50,15 @@ function probeDirectPath(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
   const problem = trackingProblem(host);
   return problem === null
-    ? okFinding(name, `uses the direct path if the RAM is shared: ${SHARED_RAM}`)
-    : warning(
+    ? okFinding(name, `uses the direct path if the RAM is shared: ${SHARED_RAM_EXAMPLE_ARGS}`)
+    : warningFinding(
         name,
         `uses QEMU's migration stream, which is slower: ${problem.reason}`,
         problem.fix,
       );
 }
 
-function refusalOf(host: DoctorHost, backend: KernelTracking): Error | null {
+function trackingErrorOf(host: DoctorHost, backend: KernelTrackingBackend): Error | null {
   try {
     host.tryWriteTracking(backend);
     return null;
@@ -69,7 +72,11 @@ function probeFreeMemory(host: DoctorHost): Finding {
   const value = `${formatBytes(available)} available of ${formatBytes(meminfoBytes(host, 'MemTotal'))}`;
   return available >= MEMORY_WANTED_BYTES
     ? okFinding('memory', value)
-    : warning('memory', value, 'The default demo holds 128 MiB twice; try: dwcp demo --size 64MiB');
+    : warningFinding(
+        'memory',
+        value,
+        'The default demo holds 128 MiB twice; try: dwcp demo --size 64MiB',
+      );
 }
 
 /**
@@ -78,21 +85,23 @@ function probeFreeMemory(host: DoctorHost): Finding {
  */
 function probeHugePages(host: DoctorHost): Finding {
   const name = 'huge pages';
-  const setting = readSelectedValue(host.readText(SHMEM_SETTING) ?? '') ?? 'unsupported';
+  const setting = readSelectedValue(host.readText(THP_SHMEM_SETTING_PATH) ?? '') ?? 'unsupported';
   const total = Math.round(meminfoBytes(host, 'HugePages_Total') / 1024);
   const free = Math.round(meminfoBytes(host, 'HugePages_Free') / 1024);
-  const pool = `pool ${free} free of ${total}`;
+  const poolText = `pool ${free} free of ${total}`;
   const problem = host.tryHugeTmpfs();
-  if (problem === null) return okFinding(name, `VMs get 2 MiB pages from a private tmpfs; ${pool}`);
-  const shared = `shared memory ${setting}, ${pool}`;
-  if (SHMEM_HUGE.includes(setting)) return okFinding(name, `VMs get 2 MiB pages: ${shared}`);
-  const value = `VMs get 4 KiB pages, which are slower, unless they use the pool: ${problem}; ${shared}`;
-  const mount = setting === 'never' ? 'Run the agent as root with CAP_SYS_ADMIN, or: ' : '';
+  if (problem === null)
+    return okFinding(name, `VMs get 2 MiB pages from a private tmpfs; ${poolText}`);
+  const shmemText = `shared memory ${setting}, ${poolText}`;
+  if (SHMEM_HUGE_PAGE_MODES.includes(setting))
+    return okFinding(name, `VMs get 2 MiB pages: ${shmemText}`);
+  const value = `VMs get 4 KiB pages, which are slower, unless they use the pool: ${problem}; ${shmemText}`;
+  const runAsRootHint = setting === 'never' ? 'Run the agent as root with CAP_SYS_ADMIN, or: ' : '';
   const fix =
     setting === 'unsupported'
       ? 'Boot a kernel with CONFIG_TRANSPARENT_HUGEPAGE=y.'
-      : `${mount}echo advise > ${SHMEM_SETTING}`;
-  return total > 0 ? okFinding(name, value) : warning(name, value, fix);
+      : `${runAsRootHint}echo advise > ${THP_SHMEM_SETTING_PATH}`;
+  return total > 0 ? okFinding(name, value) : warningFinding(name, value, fix);
 }
 
 /** The locked-memory limit matters only for RDMA, which pins the memory that it registers. */
@@ -102,10 +111,10 @@ function probeLockedMemory(host: DoctorHost): Finding {
   const bytes = Number(limit);
   const value = Number.isFinite(bytes) ? formatBytes(bytes) : limit;
   const isEnough = limit === 'unlimited' || host.isRoot;
-  if (isEnough || host.names('/sys/class/infiniband').length === 0) {
+  if (isEnough || host.listDirectory('/sys/class/infiniband').length === 0) {
     return okFinding('locked memory', isEnough ? value : `${value}; enough for TCP`);
   }
-  return warning(
+  return warningFinding(
     'locked memory',
     `${value}: RDMA pins what it sends`,
     'ulimit -l unlimited (a systemd unit: LimitMEMLOCK=infinity)',

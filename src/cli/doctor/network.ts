@@ -1,10 +1,10 @@
 /** Checks TCP settings, MPTCP, RDMA devices, iproute2, and iperf3, which the benchmarks compare against. */
 import { formatBytes } from '../../util/units.ts';
-import { type Finding, missing, okFinding, warning } from './finding.ts';
+import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
-const TCP = '/proc/sys/net/ipv4';
-const INFINIBAND = '/sys/class/infiniband';
+const IPV4_SYSCTL_DIRECTORY = '/proc/sys/net/ipv4';
+const INFINIBAND_SYSFS_DIRECTORY = '/sys/class/infiniband';
 /**
  * The TCP congestion control algorithms that dwcp uses: cubic in a datacenter, bbr on lossy links.
  */
@@ -15,8 +15,8 @@ const BUFFER_WANTED_BYTES = 4 * 2 ** 20;
 export function probeNetwork(host: DoctorHost): readonly Finding[] {
   return [
     probeCongestionControl(host),
-    probeBuffer(host, 'tcp_wmem', 'send'),
-    probeBuffer(host, 'tcp_rmem', 'receive'),
+    probeTcpBuffer(host, 'tcp_wmem', 'send'),
+    probeTcpBuffer(host, 'tcp_rmem', 'receive'),
     probeMptcp(host),
     probeRdma(host),
     probeIproute(host),
@@ -27,38 +27,46 @@ export function probeNetwork(host: DoctorHost): readonly Finding[] {
 /** A user other than root can set only the allowed algorithms, even when more are loaded. */
 function probeCongestionControl(host: DoctorHost): Finding {
   const name = 'congestion control';
-  const available = splitWords(host.readText(`${TCP}/tcp_available_congestion_control`));
-  const allowed = splitWords(host.readText(`${TCP}/tcp_allowed_congestion_control`));
-  const current = host.readText(`${TCP}/tcp_congestion_control`) ?? 'unknown';
+  const available = splitWords(
+    host.readText(`${IPV4_SYSCTL_DIRECTORY}/tcp_available_congestion_control`),
+  );
+  const allowed = splitWords(
+    host.readText(`${IPV4_SYSCTL_DIRECTORY}/tcp_allowed_congestion_control`),
+  );
+  const current = host.readText(`${IPV4_SYSCTL_DIRECTORY}/tcp_congestion_control`) ?? 'unknown';
   const value = `${available.join(' ')} (default ${current})`;
   const absent = CONGESTION_CONTROLS.filter((each) => !available.includes(each));
   if (absent.length > 0) {
-    const load = absent.map((each) => `modprobe tcp_${each}`).join(' && ');
-    return warning(name, `${value}: no ${absent.join(', ')}`, load);
+    const modprobeCommand = absent.map((each) => `modprobe tcp_${each}`).join(' && ');
+    return warningFinding(name, `${value}: no ${absent.join(', ')}`, modprobeCommand);
   }
-  const refused = CONGESTION_CONTROLS.filter((each) => !allowed.includes(each));
-  if (host.isRoot || refused.length === 0) return okFinding(name, value);
+  const rootOnly = CONGESTION_CONTROLS.filter((each) => !allowed.includes(each));
+  if (host.isRoot || rootOnly.length === 0) return okFinding(name, value);
   const all = [...new Set([...allowed, ...CONGESTION_CONTROLS])].join(' ');
-  return warning(
+  return warningFinding(
     name,
-    `${value}: only root may set ${refused.join(', ')}`,
+    `${value}: only root may set ${rootOnly.join(', ')}`,
     `sysctl -w net.ipv4.tcp_allowed_congestion_control="${all}"`,
   );
 }
 
 /** Checks the upper limit of the kernel's TCP buffer autotuning. */
-function probeBuffer(host: DoctorHost, knob: 'tcp_wmem' | 'tcp_rmem', what: string): Finding {
+function probeTcpBuffer(
+  host: DoctorHost,
+  sysctlName: 'tcp_wmem' | 'tcp_rmem',
+  what: string,
+): Finding {
   const name = `${what} buffer`;
-  const [least = '4096', usual = '131072', most = '0'] = splitWords(
-    host.readText(`${TCP}/${knob}`),
+  const [minBytes = '4096', defaultBytes = '131072', maxBytes = '0'] = splitWords(
+    host.readText(`${IPV4_SYSCTL_DIRECTORY}/${sysctlName}`),
   );
-  const value = `net.ipv4.${knob} up to ${formatBytes(Number(most))}`;
-  return Number(most) >= BUFFER_WANTED_BYTES
+  const value = `net.ipv4.${sysctlName} up to ${formatBytes(Number(maxBytes))}`;
+  return Number(maxBytes) >= BUFFER_WANTED_BYTES
     ? okFinding(name, value)
-    : warning(
+    : warningFinding(
         name,
         `${value}: slow on long links`,
-        `sysctl -w net.ipv4.${knob}="${least} ${usual} ${BUFFER_WANTED_BYTES}"`,
+        `sysctl -w net.ipv4.${sysctlName}="${minBytes} ${defaultBytes} ${BUFFER_WANTED_BYTES}"`,
       );
 }
 
@@ -70,8 +78,8 @@ function probeMptcp(host: DoctorHost): Finding {
   const enabled = host.readText('/proc/sys/net/mptcp/enabled');
   if (enabled === '1') return okFinding('MPTCP', 'enabled');
   return enabled === '0'
-    ? warning('MPTCP', 'switched off; plain TCP is used', 'sysctl -w net.mptcp.enabled=1')
-    : missing(
+    ? warningFinding('MPTCP', 'switched off; plain TCP is used', 'sysctl -w net.mptcp.enabled=1')
+    : missingFinding(
         'MPTCP',
         'this kernel has none; plain TCP is used',
         'Boot a kernel with CONFIG_MPTCP=y.',
@@ -80,25 +88,31 @@ function probeMptcp(host: DoctorHost): Finding {
 
 function probeRdma(host: DoctorHost): Finding {
   const name = 'RDMA devices';
-  const devices = host.names(INFINIBAND);
+  const devices = host.listDirectory(INFINIBAND_SYSFS_DIRECTORY);
   const { ports, why } = host.rdmaPorts();
-  const library = installLine(why);
+  const installCommand = installCommandIn(why);
   if (devices.length > 0) {
-    const state = (device: string) => host.readText(`${INFINIBAND}/${device}/ports/1/state`);
+    const state = (device: string) =>
+      host.readText(`${INFINIBAND_SYSFS_DIRECTORY}/${device}/ports/1/state`);
     const states = devices.map((device) => `${device} ${state(device) ?? 'port 1 unreadable'}`);
     if (ports.length === 0) {
       const value = `${states.join(', ')}, but ${why}; TCP is used`;
-      return warning(name, value, library ?? 'apt-get install -y rdma-core ibverbs-providers');
+      return warningFinding(
+        name,
+        value,
+        installCommand ?? 'apt-get install -y rdma-core ibverbs-providers',
+      );
     }
     const addresses = ports.flatMap((port) => port.addresses);
     if (addresses.length > 0)
       return okFinding(name, `${states.join(', ')} at ${addresses.join(', ')}`);
     const value = `${states.join(', ')}, without an address; TCP is used`;
-    return warning(name, value, 'ip address add ADDRESS/PREFIX dev INTERFACE');
+    return warningFinding(name, value, 'ip address add ADDRESS/PREFIX dev INTERFACE');
   }
-  if (library !== null) return missing(name, `none; TCP is used. ${why}`, library);
-  const hasModules = host.names(`/lib/modules/${host.kernelRelease}`).length > 0;
-  return missing(
+  if (installCommand !== null)
+    return missingFinding(name, `none; TCP is used. ${why}`, installCommand);
+  const hasModules = host.listDirectory(`/lib/modules/${host.kernelRelease}`).length > 0;
+  return missingFinding(
     name,
     'none; TCP is used',
     hasModules
@@ -108,7 +122,7 @@ function probeRdma(host: DoctorHost): Finding {
 }
 
 /** Extracts the install command that the addon's error message contains, if any. */
-function installLine(why: string): string | null {
+function installCommandIn(why: string): string | null {
   return /apt-get install [^:,]*/.exec(why)?.[0] ?? null;
 }
 
@@ -120,14 +134,18 @@ function probeIproute(host: DoctorHost): Finding {
   const absent = ['ip', 'bridge'].filter((command) => !works(command));
   if (absent.length === 0) return okFinding('iproute2', 'ip and bridge work');
   const value = `no working ${absent.join(' or ')}; VMs with taps can neither start nor migrate`;
-  return missing('iproute2', value, 'apt-get install -y iproute2');
+  return missingFinding('iproute2', value, 'apt-get install -y iproute2');
 }
 
 function probeIperf(host: DoctorHost): Finding {
-  const { succeeded, output } = host.run({ command: 'iperf3', args: ['--version'] });
+  const { succeeded, stdout } = host.run({ command: 'iperf3', args: ['--version'] });
   return succeeded
-    ? okFinding('iperf3', output.split('\n')[0] ?? output)
-    : missing('iperf3', 'not installed; only benchmarks need it', 'apt-get install -y iperf3');
+    ? okFinding('iperf3', stdout.split('\n')[0] ?? stdout)
+    : missingFinding(
+        'iperf3',
+        'not installed; only benchmarks need it',
+        'apt-get install -y iperf3',
+      );
 }
 
 function splitWords(text: string | null): readonly string[] {

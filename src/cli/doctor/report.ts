@@ -3,7 +3,7 @@
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { probeDataDirectory } from './data-directory.ts';
 import type { Finding } from './finding.ts';
-import { probeGuests } from './guests.ts';
+import { probeVirtualization } from './guests.ts';
 import type { DoctorHost } from './host.ts';
 import { probeLibvirt } from './libvirt.ts';
 import { probeDomains, QEMU_CONF } from './libvirt-domains.ts';
@@ -14,8 +14,8 @@ import { probeNetwork } from './network.ts';
 import { probeService } from './service.ts';
 import { probeSharedRam } from './shared-ram.ts';
 
-const MARKS = { ok: 'ok  ', warn: 'warn', missing: 'miss' } as const;
-const NAME_WIDTH = 20;
+const STATUS_LABELS = { ok: 'ok  ', warn: 'warn', missing: 'miss' } as const;
+const NAME_COLUMN_WIDTH = 20;
 
 export interface DoctorReport {
   /** No required item is missing. */
@@ -27,14 +27,14 @@ export interface ExamineOptions {
   readonly dataDir: string;
 }
 
-export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport {
+export function examineHost(host: DoctorHost, options: ExamineOptions): DoctorReport {
   return reportOf([
     ...probeMachine(host),
     ...probeMemory(host),
     probeDataDirectory(host, options.dataDir),
     ...probeNetwork(host),
     ...probeLifecycle(host),
-    ...probeGuests(host),
+    ...probeVirtualization(host),
     ...(host.readText(QEMU_CONF) === null
       ? []
       : [...probeDomains(host, DEFAULT_LIBVIRT_SOCKET), ...probeSharedRam(host)]),
@@ -57,8 +57,8 @@ function reportOf(findings: readonly Finding[]): DoctorReport {
 
 export function formatReport(report: DoctorReport): string {
   const lines = report.findings.flatMap((finding) => [
-    `${MARKS[finding.status]}  ${finding.name.padEnd(NAME_WIDTH)} ${finding.value}`,
-    ...(finding.fix === null ? [] : [`      ${''.padEnd(NAME_WIDTH)} -> ${finding.fix}`]),
+    `${STATUS_LABELS[finding.status]}  ${finding.name.padEnd(NAME_COLUMN_WIDTH)} ${finding.value}`,
+    ...(finding.fix === null ? [] : [`      ${''.padEnd(NAME_COLUMN_WIDTH)} -> ${finding.fix}`]),
   ]);
   return lines.join('\n');
 }

@@ -1,13 +1,13 @@
 /** Checks what domains need in order to get shared RAM on this host, and to leave it directly. */
 
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
-import { backingPath } from '../../hypervisors/libvirt/real/backing-directory.ts';
+import { ramBackingPath } from '../../hypervisors/libvirt/real/backing-directory.ts';
 import { trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
-import { mountScript } from '../ram-unit.ts';
-import { serviceFiles } from '../systemd-unit.ts';
-import { type Finding, okFinding, warning } from './finding.ts';
+import { mountScriptPath } from '../ram-unit.ts';
+import { servicePaths } from '../systemd-unit.ts';
+import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** A tmpfs of this share of the memory holds as many domains as the host can run. */
@@ -19,21 +19,39 @@ export function probeSharedRam(host: DoctorHost): readonly Finding[] {
 
 function probeTmpfs(host: DoctorHost): readonly Finding[] {
   const name = 'RAM tmpfs';
-  if (!host.isRoot) return [warning(name, 'only root can check it', 'sudo dwcp doctor --libvirt')];
-  const path = backingPath((file) => host.readText(file));
-  const [type, blocks, blockBytes] = output(host, 'stat', '-f', '-c', '%T %b %S', path).split(' ');
+  if (!host.isRoot)
+    return [warningFinding(name, 'only root can check it', 'sudo dwcp doctor --libvirt')];
+  const path = ramBackingPath((file) => host.readText(file));
+  const [type, blocks, blockBytes] = commandOutput(
+    host,
+    'stat',
+    '-f',
+    '-c',
+    '%T %b %S',
+    path,
+  ).split(' ');
   if (type === 'tmpfs') {
     const sizeBytes = Number(blocks) * Number(blockBytes);
-    return [okFinding(name, path), probeFreeSpace(host, path, sizeBytes), probeMode(host, path)];
+    return [
+      okFinding(name, path),
+      probeFreeSpace(host, path, sizeBytes),
+      probeTmpfsMode(host, path),
+    ];
   }
-  const mount = `sh ${shellQuote(mountScript(serviceFiles(DEFAULT_CONFIG_FILE).program))}`;
-  const users = host.names(path).filter((each) => host.names(`${path}/${each}`).length > 0);
-  const first =
-    users.length === 0
+  const mountCommand = `sh ${shellQuote(mountScriptPath(servicePaths(DEFAULT_CONFIG_FILE).program))}`;
+  const domainsUsingIt = host
+    .listDirectory(path)
+    .filter((each) => host.listDirectory(`${path}/${each}`).length > 0);
+  const evacuateHint =
+    domainsUsingIt.length === 0
       ? ''
-      : `; first migrate or stop the domains that use it (${users.join(', ')})`;
+      : `; first migrate or stop the domains that use it (${domainsUsingIt.join(', ')})`;
   return [
-    warning(name, `${path} is no tmpfs, so arriving domains get no shared RAM${first}`, mount),
+    warningFinding(
+      name,
+      `${path} is no tmpfs, so arriving domains get no shared RAM${evacuateHint}`,
+      mountCommand,
+    ),
   ];
 }
 
@@ -41,32 +59,36 @@ function probeFreeSpace(host: DoctorHost, path: string, sizeBytes: number): Find
   const name = 'RAM tmpfs size';
   const memoryBytes =
     Number(/^MemTotal:\s+(\d+)/m.exec(host.readText('/proc/meminfo') ?? '')?.[1]) * 1024;
-  const claimedBytes = Number.parseInt(output(host, 'du', '-sbD', path), 10) || 0;
+  const claimedBytes = Number.parseInt(commandOutput(host, 'du', '-sbD', path), 10) || 0;
   const freeSpaceText = `${formatBytes(Math.max(0, sizeBytes - claimedBytes))} of ${formatBytes(sizeBytes)} unclaimed`;
   if (sizeBytes >= memoryBytes * AMPLE_MEMORY_FRACTION) return okFinding(name, freeSpaceText);
-  const mountPoint = shellQuote(output(host, 'stat', '-L', '-c', '%m', path));
-  return warning(
+  const mountPoint = shellQuote(commandOutput(host, 'stat', '-L', '-c', '%m', path));
+  return warningFinding(
     name,
     `${freeSpaceText}, on a host with ${formatBytes(memoryBytes)}; a domain that does not fit gets no shared RAM`,
     `mount -o remount,size=100% ${mountPoint}  # and in /etc/fstab, if it has a line there`,
   );
 }
 
-function probeMode(host: DoctorHost, path: string): Finding {
+function probeTmpfsMode(host: DoctorHost, path: string): Finding {
   const name = 'RAM tmpfs mode';
-  const [mode = '', owner] = output(host, 'stat', '-L', '-c', '%a %u', path).split(' ');
+  const [mode = '', owner] = commandOutput(host, 'stat', '-L', '-c', '%a %u', path).split(' ');
   const bits = Number.parseInt(mode, 8);
   const fix = `chmod 751 ${shellQuote(path)}`;
   if ((bits & 0o022) !== 0)
-    return warning(name, `${mode}: other users can fill it, or plant a domain's RAM file`, fix);
+    return warningFinding(
+      name,
+      `${mode}: other users can fill it, or plant a domain's RAM file`,
+      fix,
+    );
   if (owner === '0' && (bits & 0o001) === 0)
-    return warning(name, `${mode}: QEMU's user cannot enter it`, fix);
+    return warningFinding(name, `${mode}: QEMU's user cannot enter it`, fix);
   return okFinding(name, mode);
 }
 
 function probeKsm(host: DoctorHost): Finding {
   if (host.readText('/sys/kernel/mm/ksm/run') !== '1') return okFinding('KSM', 'off');
-  return warning(
+  return warningFinding(
     'KSM',
     "on: a domain with merged pages keeps private RAM, and migrates by QEMU's stream",
     'If the direct path matters more than the saved memory: dwcp migrate NAME --to HOST --shared-ram',
@@ -74,12 +96,12 @@ function probeKsm(host: DoctorHost): Finding {
 }
 
 /** The general report has its own line on this. */
-export function probeKernel(host: DoctorHost): Finding {
+export function probeKernelTracking(host: DoctorHost): Finding {
   const problem = trackingProblem(host);
-  if (problem !== null) return warning('direct path', problem.reason, problem.fix);
+  if (problem !== null) return warningFinding('direct path', problem.reason, problem.fix);
   return okFinding('direct path', `Linux ${host.kernelRelease} tracks QEMU's writes`);
 }
 
-function output(host: DoctorHost, command: string, ...args: readonly string[]): string {
-  return host.run({ command, args }).output.trim();
+function commandOutput(host: DoctorHost, command: string, ...args: readonly string[]): string {
+  return host.run({ command, args }).stdout.trim();
 }

@@ -11,11 +11,11 @@ export async function backUp(file: string, options: ConnectionOptions): Promise<
   );
   replaceFile(file, text);
   const staleWarning = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
-  const saved = `saved ${countVmsAndDocuments(vms, documents)} in ${file}${staleWarning}`;
-  printResult(options, { file, vms, documents, isCurrent }, saved);
+  const savedText = `saved ${countVmsAndDocuments(vms, documents)} in ${file}${staleWarning}`;
+  printResult(options, { file, vms, documents, isCurrent }, savedText);
 }
 
-export async function restore(file: string, options: ConnectionOptions): Promise<void> {
+export async function restoreBackup(file: string, options: ConnectionOptions): Promise<void> {
   const text = readText(file);
   const report = await withAgent(options, (client) => client.recovery({ type: 'restore', text }));
   const { restored, kept, documents } = report;
@@ -24,19 +24,19 @@ export async function restore(file: string, options: ConnectionOptions): Promise
     kept.length > 0 && `left unchanged, because the cluster has them: ${kept.join(', ')}`,
     documents !== undefined &&
       documents.kept.length > 0 &&
-      `left ${count(documents.kept, 'document')} unchanged that the cluster has already; --json lists the names`,
+      `left ${formatCount(documents.kept, 'document')} unchanged that the cluster has already; --json lists the names`,
     restored.length > 0 &&
       'make sure that the VMs run nowhere and that their disks have not moved, then: dwcp vm confirm --all --is-off',
   ];
   printResult(options, report, lines.filter(Boolean).join('\n'));
 }
 
-export async function confirm(
+export async function confirmVms(
   vms: readonly string[] | null,
   options: ConnectionOptions,
 ): Promise<void> {
   const confirmed = await withAgent(options, (client) => client.recovery({ type: 'confirm', vms }));
-  const text = `confirmed ${count(confirmed)}; start a VM with: dwcp vm start VM`;
+  const text = `confirmed ${formatCount(confirmed)}; start a VM with: dwcp vm start VM`;
   printResult(options, { confirmed }, confirmed.length > 0 ? text : 'no VM was waiting for that');
 }
 
@@ -60,9 +60,11 @@ function countVmsAndDocuments(
   vms: readonly string[],
   documents: readonly string[] | undefined,
 ): string {
-  return documents === undefined ? count(vms) : `${count(vms)} and ${count(documents, 'document')}`;
+  return documents === undefined
+    ? formatCount(vms)
+    : `${formatCount(vms)} and ${formatCount(documents, 'document')}`;
 }
 
-function count({ length }: readonly string[], noun = 'VM'): string {
+function formatCount({ length }: readonly string[], noun = 'VM'): string {
   return `${length} ${noun}${length === 1 ? '' : 's'}`;
 }

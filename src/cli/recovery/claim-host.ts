@@ -3,8 +3,8 @@ import type { AdminClient } from '../../agent/admin-client.ts';
 import {
   type ClaimedVm,
   type ClaimHostStep,
+  type ClaimStepResult,
   claimHost,
-  type StepResult,
 } from '../../protocols/recovery/claim-host.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
@@ -12,10 +12,10 @@ import { validateInput } from '../../util/input/validator.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeFailure, printResult } from '../output.ts';
 
-export async function claimAll(dead: string, options: ConnectionOptions): Promise<void> {
-  validateInput(nodeId, 'the host', dead);
+export async function claimVmsOfHost(deadHost: string, options: ConnectionOptions): Promise<void> {
+  validateInput(nodeId, 'the host', deadHost);
   const results: ClaimedVm[] = [];
-  const show = (result: ClaimedVm): void => {
+  const reportResult = (result: ClaimedVm): void => {
     const { vm, host, error } = result;
     results.push(result);
     if (error !== null) process.stderr.write(describeFailure(error, vm));
@@ -23,13 +23,13 @@ export async function claimAll(dead: string, options: ConnectionOptions): Promis
   };
   await withAgent(options, async (client) => {
     const { node, owners } = await client.status();
-    const vms = owners.flatMap(({ vm, owner }) => (owner === dead ? vm : []));
+    const vms = owners.flatMap(({ vm, owner }) => (owner === deadHost ? vm : []));
     const members = await client.groupMembers();
-    if (vms.length === 0 && !members.some(({ host }) => host === dead))
-      throw unknownHostError(dead);
-    const steps = claimHost(node, vms, show);
+    if (vms.length === 0 && !members.some(({ host }) => host === deadHost))
+      throw unknownHostError(deadHost);
+    const steps = claimHost(node, vms, reportResult);
     let step = steps.next();
-    while (!step.done) step = steps.next(await perform(client, dead, step.value));
+    while (!step.done) step = steps.next(await performClaimStep(client, deadHost, step.value));
   });
   const vms = results.map(({ error, ...result }) => {
     return {
@@ -37,17 +37,17 @@ export async function claimAll(dead: string, options: ConnectionOptions): Promis
       error: error && { code: error.code, message: error.message, hint: error.hint },
     };
   });
-  const running = vms.filter(({ error }) => error === null).length;
-  const text = `${running} of the ${vms.length} VMs of ${dead} run again`;
-  printResult(options, { host: dead, vms }, vms.length === 0 ? `${dead} owns no VM` : text);
-  if (running < vms.length) process.exitCode = 1;
+  const runningCount = vms.filter(({ error }) => error === null).length;
+  const text = `${runningCount} of the ${vms.length} VMs of ${deadHost} run again`;
+  printResult(options, { host: deadHost, vms }, vms.length === 0 ? `${deadHost} owns no VM` : text);
+  if (runningCount < vms.length) process.exitCode = 1;
 }
 
-async function perform(
+async function performClaimStep(
   client: AdminClient,
   from: string,
   { type, vm }: ClaimHostStep,
-): Promise<Outcome<StepResult>> {
+): Promise<Outcome<ClaimStepResult>> {
   try {
     if (type === 'claim') return succeeded(await client.claim(vm, { from }));
     return succeeded({ host: await client.startVm(vm) });

@@ -6,22 +6,22 @@ import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { formatTable, printFailure, printResult } from '../output.ts';
 import { awaitAgent } from './await-agent.ts';
 
-const RESTART_WITHIN_MS = 60_000;
+const AGENT_RESTART_TIMEOUT_MS = 60_000;
 
 export async function recoverCluster(options: ConnectionOptions, isDryRun: boolean): Promise<void> {
   process.stderr.write('asking the other hosts what they have; this takes 3 to 20 s\n');
   const report = await withAgent(options, (client) =>
     client.recovery({ type: 'recover', isDryRun }),
   );
-  const isBack =
+  const isClusterReady =
     isDryRun ||
-    (await awaitAgent(options, RESTART_WITHIN_MS, async (client) => {
+    (await awaitAgent(options, AGENT_RESTART_TIMEOUT_MS, async (client) => {
       const { leader, cluster } = (await client.status()).group;
       return leader !== null && cluster?.identity === report.identity;
     }));
-  if (isBack || !options.json) printResult(options, report, describe(report));
-  if (isBack) return;
-  const what = `the recovery is recorded, but the cluster has no leader after ${RESTART_WITHIN_MS / 1000} s`;
+  if (isClusterReady || !options.json) printResult(options, report, describeRecovery(report));
+  if (isClusterReady) return;
+  const what = `the recovery is recorded, but the cluster has no leader after ${AGENT_RESTART_TIMEOUT_MS / 1000} s`;
   const hint = `Make sure that the agents on ${report.voters.join(', ')} run, then check: dwcp status`;
   printFailure(
     new DwcpError('ERR_DWCP_TIMEOUT', what, { hint }),
@@ -32,12 +32,12 @@ export async function recoverCluster(options: ConnectionOptions, isDryRun: boole
   process.exitCode = 1;
 }
 
-function describe(report: RecoveryReport): string {
+function describeRecovery(report: RecoveryReport): string {
   const { isDryRun, identity, lastIndex, survivors, voters, absent, vms } = report;
   const rows = vms.map((vm) => [
     vm.vm,
     vm.owner ?? '-',
-    stateOf(vm),
+    describeVmState(vm),
     nextSteps(vm).join('; ') || '-',
   ]);
   return [
@@ -53,7 +53,7 @@ function describe(report: RecoveryReport): string {
   ].join('\n');
 }
 
-function stateOf({ state, wasMovingTo: previousMigrationTarget }: RecoveredVm): string {
+function describeVmState({ state, wasMovingTo: previousMigrationTarget }: RecoveredVm): string {
   const text = state === 'absent' ? 'owner absent' : state;
   return previousMigrationTarget === null
     ? text

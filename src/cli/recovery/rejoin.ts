@@ -1,45 +1,45 @@
 /** `dwcp host rejoin`, whether the agent runs, is stopped, or is restarted over and over. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareRejoin } from '../../agent/admin/recovery.ts';
-import { configFileOf } from '../../agent/config-file.ts';
+import { requireConfigFile } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
 import { printResult } from '../output.ts';
 import { restartFailedService } from '../setup/agent-start.ts';
 import { awaitAgent, canCommit, POLL_INTERVAL_MS } from './await-agent.ts';
 
-const ATTEMPTS = 30;
+const PREPARE_ATTEMPTS_MAX = 30;
 /** Long enough for a service manager to start the agent again. */
-const START_WITHIN_MS = 6_000;
-const JOIN_WITHIN_MS = 60_000;
+const AGENT_START_TIMEOUT_MS = 6_000;
+const REJOIN_TIMEOUT_MS = 60_000;
 
 export async function rejoin(options: ConnectionOptions): Promise<void> {
-  const config = configFileOf(options.config);
+  const config = requireConfigFile(options.config);
   const { id: host, dataDir } = await loadConfig(config);
-  await prepare(options, dataDir);
+  await forgetClusterState(options, dataDir);
   restartFailedService(config);
-  const isUp = await awaitAgent(options, START_WITHIN_MS, async (client) => {
+  const isUp = await awaitAgent(options, AGENT_START_TIMEOUT_MS, async (client) => {
     return (await client.status()).node === host;
   });
   if (!isUp) {
     const text = `${host} rejoins its cluster as soon as its agent runs: systemctl start dwcp`;
     return printResult(options, { host, hasRejoined: false }, text);
   }
-  const hasRejoined = await awaitAgent(options, JOIN_WITHIN_MS, canCommit);
+  const hasRejoined = await awaitAgent(options, REJOIN_TIMEOUT_MS, canCommit);
   if (!hasRejoined) throw rejoinTimeoutError(host);
   printResult(options, { host, hasRejoined }, `${host} is back in its cluster`);
 }
 
-async function prepare(options: ConnectionOptions, dataDir: string): Promise<void> {
+async function forgetClusterState(options: ConnectionOptions, dataDir: string): Promise<void> {
   for (let attempt = 1; ; attempt += 1) {
-    const offline = await failureOf(prepareRejoin(dataDir));
-    if (offline === null) return;
-    const online = await failureOf(
+    const offlineError = await failureOf(prepareRejoin(dataDir));
+    if (offlineError === null) return;
+    const onlineError = await failureOf(
       withAgent(options, (client) => client.recovery({ type: 'rejoin' })),
     );
-    if (online === null) return;
-    if (online.code !== 'ERR_DWCP_PEER_UNREACHABLE') throw online;
-    if (attempt === ATTEMPTS) throw offline;
+    if (onlineError === null) return;
+    if (onlineError.code !== 'ERR_DWCP_PEER_UNREACHABLE') throw onlineError;
+    if (attempt === PREPARE_ATTEMPTS_MAX) throw offlineError;
     await sleep(POLL_INTERVAL_MS);
   }
 }
@@ -55,7 +55,7 @@ async function failureOf(work: Promise<unknown>): Promise<DwcpError | null> {
 }
 
 function rejoinTimeoutError(host: string): DwcpError {
-  const what = `"${host}" has not rejoined within ${JOIN_WITHIN_MS / 1000} s, and its agent keeps trying`;
+  const what = `"${host}" has not rejoined within ${REJOIN_TIMEOUT_MS / 1000} s, and its agent keeps trying`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: `The other hosts need a quorum without it: see "dwcp status" there. If this host knows none of them, run "dwcp group remove ${host} --host-is-fenced" there, and here: dwcp host join ADDRESS. Under pbft, run there: dwcp group add ${host}`,
   });

@@ -6,25 +6,27 @@ import type { AdminClient } from '../../agent/admin-client.ts';
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
-import { textOrThrow } from '../../hypervisors/vmm/find-process.ts';
+import { readTextIfPresent } from '../../hypervisors/vmm/find-process.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { judgeRemoval, type RemovalFacts } from './removal.ts';
 
 /** libvirt's definitions and running domains. The files are there even if its daemon is stopped. */
 const DOMAIN_DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
-const DATA_DIRECTORIES = '/var/lib/dwcp';
+const DATA_DIRECTORY_PARENT = '/var/lib/dwcp';
 /** An agent that has just started keeps a released domain in its hook for a minute. */
-const HOOK_FOLLOWS_WITHIN_MS = 75_000;
+const HOOK_UPDATE_TIMEOUT_MS = 75_000;
 const POLL_INTERVAL_MS = 250;
 
-const facts = await withAgent({ config: DEFAULT_CONFIG_FILE }, askAgent).catch(readFiles);
+const facts = await withAgent({ config: DEFAULT_CONFIG_FILE }, factsFromAgent).catch(
+  factsFromFiles,
+);
 const { isAllowed, lines } = judgeRemoval({ ...facts, localVms: [...new Set(facts.localVms)] });
 for (const line of lines) process.stderr.write(`${line}\n`);
 process.exitCode = isAllowed ? 0 : 1;
 
-async function askAgent(client: AdminClient): Promise<RemovalFacts> {
-  if ((await client.status()).group.leader !== null) await awaitHook(client);
+async function factsFromAgent(client: AdminClient): Promise<RemovalFacts> {
+  if ((await client.status()).group.leader !== null) await awaitHookUpdate(client);
   const { node: self, guests, owners } = await client.status();
   const vms = new Set([...owners, ...(await client.definedVms())].map(({ vm }) => vm));
   return {
@@ -34,34 +36,34 @@ async function askAgent(client: AdminClient): Promise<RemovalFacts> {
 }
 
 /** A released domain that is still in the hook when the agent stops could never start again. */
-async function awaitHook(client: AdminClient): Promise<void> {
-  const isCurrent = async (): Promise<boolean> => {
-    const adopted = (await client.definedVms()).map(({ spec }) => 'uuid' in spec && spec.uuid);
-    return guardedUuids().every((uuid) => adopted.includes(uuid));
+async function awaitHookUpdate(client: AdminClient): Promise<void> {
+  const isHookCurrent = async (): Promise<boolean> => {
+    const adoptedUuids = (await client.definedVms()).map(({ spec }) => 'uuid' in spec && spec.uuid);
+    return guardedUuids().every((uuid) => adoptedUuids.includes(uuid));
   };
-  if (await isCurrent()) return;
+  if (await isHookCurrent()) return;
   process.stderr.write("Waiting up to a minute until libvirt's hook drops the released domains.\n");
-  const untilMs = performance.now() + HOOK_FOLLOWS_WITHIN_MS;
-  while (performance.now() < untilMs && !(await isCurrent())) await sleep(POLL_INTERVAL_MS);
+  const untilMs = performance.now() + HOOK_UPDATE_TIMEOUT_MS;
+  while (performance.now() < untilMs && !(await isHookCurrent())) await sleep(POLL_INTERVAL_MS);
 }
 
-async function readFiles(): Promise<RemovalFacts> {
+async function factsFromFiles(): Promise<RemovalFacts> {
   const dataDirs = await loadConfig(DEFAULT_CONFIG_FILE).then(
     ({ dataDir }) => [dataDir],
-    () => listDirectory(DATA_DIRECTORIES).map((name) => join(DATA_DIRECTORIES, name)),
+    () => listDirectory(DATA_DIRECTORY_PARENT).map((name) => join(DATA_DIRECTORY_PARENT, name)),
   );
-  const recorded = dataDirs.flatMap((dataDir) => listDirectory(join(dataDir, 'guest')));
-  return { localVms: [...recorded, ...guardedDomains()], cluster: null };
+  const recordedVms = dataDirs.flatMap((dataDir) => listDirectory(join(dataDir, 'guest')));
+  return { localVms: [...recordedVms, ...guardedDomains()], cluster: null };
 }
 
 function guardedUuids(): readonly string[] {
-  return parseGuardedUuids(textOrThrow(hookFileOf(DEFAULT_LIBVIRT_SOCKET)));
+  return parseGuardedUuids(readTextIfPresent(hookFileOf(DEFAULT_LIBVIRT_SOCKET)));
 }
 
 function guardedDomains(): readonly string[] {
   const uuids = guardedUuids();
   const isGuarded = (file: string): boolean =>
-    uuids.includes(/<uuid>(.*?)</.exec(textOrThrow(file))?.[1] ?? '');
+    uuids.includes(/<uuid>(.*?)</.exec(readTextIfPresent(file))?.[1] ?? '');
   return DOMAIN_DIRECTORIES.flatMap((directory) =>
     listDirectory(directory)
       .filter((name) => name.endsWith('.xml') && isGuarded(join(directory, name)))

@@ -33,19 +33,19 @@ export function judgeRemoval({ localVms, cluster }: RemovalFacts): RemovalVerdic
   if (cluster === null) return { isAllowed: true, lines: [] };
   const { self, members, vms } = cluster;
   const voters = members.filter(({ vote }) => vote === 'yes');
-  const others = voters.filter(({ host }) => host !== self);
-  const remaining = others.filter(({ connected }) => connected);
-  const keepsQuorum = remaining.length > voters.length / 2;
-  if (vms.length > 0 && others.length < voters.length && !keepsQuorum) {
-    const absent = others.filter(({ connected }) => !connected);
+  const otherVoters = voters.filter(({ host }) => host !== self);
+  const connectedVoters = otherVoters.filter(({ connected }) => connected);
+  const keepsQuorum = connectedVoters.length > voters.length / 2;
+  if (vms.length > 0 && otherVoters.length < voters.length && !keepsQuorum) {
+    const unreachableVoters = otherVoters.filter(({ connected }) => !connected);
     return refusalVerdict(
       `Without this host the cluster has no quorum, and cannot start these VMs: ${vms.join(', ')}`,
       'Run "dwcp vm release" for each on its host, and "dwcp vm undefine" for those that you defined.',
-      ...(remaining.length === 0
+      ...(connectedVoters.length === 0
         ? []
         : [
             'Or shrink the cluster, if its unreachable hosts are gone permanently:',
-            ...absent.map(({ host }) => `  dwcp group remove ${host}`),
+            ...unreachableVoters.map(({ host }) => `  dwcp group remove ${host}`),
             '  dwcp host leave',
           ]),
     );

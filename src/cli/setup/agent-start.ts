@@ -9,16 +9,16 @@ import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import {
   AGENT_UNIT,
-  LOCAL_UNITS,
-  PACKAGED_UNITS,
-  serviceFiles,
+  LOCAL_UNIT_DIRECTORY,
+  PACKAGED_UNIT_DIRECTORY,
+  servicePaths,
   systemdFiles,
 } from '../systemd-unit.ts';
 
-const READY_WITHIN_MS = 60_000;
+const AGENT_READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 250;
 
-export function report(step: string): void {
+export function reportStep(step: string): void {
   process.stderr.write(`${step}\n`);
 }
 
@@ -27,25 +27,27 @@ export async function startAgent(
   config: string,
   isReady: (status: AgentStatus) => boolean,
 ): Promise<void> {
-  const poll = (): Promise<AgentStatus | null> =>
+  const fetchStatus = (): Promise<AgentStatus | null> =>
     withAgent({ config }, (client) => client.status()).catch((error: DwcpError) => {
       if (error.code === 'ERR_DWCP_PEER_UNREACHABLE') return null;
       throw error;
     });
-  let started = { log: "the agent's log", hasEnded: (): boolean => false };
-  if ((await poll()) === null) {
+  let startedAgent = { log: "the agent's log", hasEnded: (): boolean => false };
+  if ((await fetchStatus()) === null) {
     const isService = config === DEFAULT_CONFIG_FILE && hasSystemd();
-    started = isService ? startService(config) : await startDetached(config);
+    startedAgent = isService ? startService(config) : await startDetached(config);
   }
-  const untilMs = performance.now() + READY_WITHIN_MS;
-  while (performance.now() < untilMs && !started.hasEnded()) {
-    const status = await poll();
+  const untilMs = performance.now() + AGENT_READY_TIMEOUT_MS;
+  while (performance.now() < untilMs && !startedAgent.hasEnded()) {
+    const status = await fetchStatus();
     if (status !== null && isReady(status)) return;
     await delay(POLL_INTERVAL_MS);
   }
-  const what = started.hasEnded() ? 'exited' : `was not ready within ${READY_WITHIN_MS / 1000} s`;
+  const what = startedAgent.hasEnded()
+    ? 'exited'
+    : `was not ready within ${AGENT_READY_TIMEOUT_MS / 1000} s`;
   throw new DwcpError('ERR_DWCP_CLOSED', `the agent ${what}`, {
-    hint: `See ${started.log} for the cause, then repeat this command.`,
+    hint: `See ${startedAgent.log} for the cause, then repeat this command.`,
   });
 }
 
@@ -56,9 +58,9 @@ function hasSystemd(): boolean {
 }
 
 function startService(config: string) {
-  for (const [path, text] of Object.entries(systemdFiles(serviceFiles(config)))) {
-    const file = join(LOCAL_UNITS, path);
-    if (existsSync(file) || existsSync(join(PACKAGED_UNITS, path))) continue;
+  for (const [path, text] of Object.entries(systemdFiles(servicePaths(config)))) {
+    const file = join(LOCAL_UNIT_DIRECTORY, path);
+    if (existsSync(file) || existsSync(join(PACKAGED_UNIT_DIRECTORY, path))) continue;
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, text);
   }
@@ -71,7 +73,7 @@ function startService(config: string) {
       hint: 'Fix that, then repeat this command.',
     });
   }
-  report('started and enabled dwcp.service');
+  reportStep('started and enabled dwcp.service');
   return { log: '"journalctl -u dwcp"', hasEnded: (): boolean => false };
 }
 
@@ -87,7 +89,7 @@ function serviceProperty(name: string): string {
 }
 
 async function startDetached(config: string) {
-  const { node, program } = serviceFiles(config);
+  const { node, program } = servicePaths(config);
   const { dataDir } = await loadConfig(config);
   mkdirSync(dirname(dataDir), { recursive: true });
   const log = `${dataDir}.log`;
@@ -98,6 +100,8 @@ async function startDetached(config: string) {
     stdio: ['ignore', output, output],
   });
   agent.unref();
-  report(`started the agent (pid ${agent.pid}, log ${log}) without systemd: nothing restarts it`);
+  reportStep(
+    `started the agent (pid ${agent.pid}, log ${log}) without systemd: nothing restarts it`,
+  );
   return { log, hasEnded: (): boolean => (agent.exitCode ?? agent.signalCode) !== null };
 }

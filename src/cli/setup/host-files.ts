@@ -6,21 +6,21 @@ import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
-import { isAnyAddress } from '../../actors/membership/peers.ts';
+import { isWildcardAddress } from '../../actors/membership/peers.ts';
 import { configPath } from '../../agent/config-file.ts';
 import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../ports/libvirt/daemon.ts';
-import { directoriesFor } from '../../protocols/libvirt/allow/check.ts';
+import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
 import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
 import { path } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { thisHost } from '../doctor/host.ts';
 import type { JsonOption } from '../output.ts';
-import { report } from './agent-start.ts';
+import { reportStep } from './agent-start.ts';
 import { storagePools } from './storage-pools.ts';
 
 export interface SetupOptions extends JsonOption {
@@ -55,19 +55,23 @@ export function hostFiles(id: string, options: SetupOptions): HostFiles {
 /** Refuses a host that is or was in a cluster, so that nothing of it is overwritten. */
 export function checkHostUnused(
   { configFile, dataDir }: HostFiles,
-  others: readonly string[],
+  otherPaths: readonly string[],
 ): void {
-  const used = [configFile, ...others].filter((file) => existsSync(file));
+  const existingPaths = [configFile, ...otherPaths].filter((file) => existsSync(file));
   if (existsSync(dataDir) && readdirSync(dataDir).some((name) => name !== 'lost+found')) {
-    used.push(dataDir);
+    existingPaths.push(dataDir);
   }
-  if (used.length === 0) return;
-  throw new DwcpError('ERR_DWCP_CONFIG', `this host was set up before: it has ${used.join(', ')}`, {
-    hint: `To start again, shut down its VMs, stop its agent, and move ${dirname(configFile)} and ${dataDir} away. ${KEEP_OLD_DIRECTORY}`,
-  });
+  if (existingPaths.length === 0) return;
+  throw new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `this host was set up before: it has ${existingPaths.join(', ')}`,
+    {
+      hint: `To start again, shut down its VMs, stop its agent, and move ${dirname(configFile)} and ${dataDir} away. ${KEEP_OLD_DIRECTORY_HINT}`,
+    },
+  );
 }
 
-export function createKey({ keyFile }: HostFiles): void {
+export function createHostKey({ keyFile }: HostFiles): void {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   replaceFile(keyFile, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
@@ -86,12 +90,12 @@ export interface Enrolment {
 }
 
 /** The configuration comes last, so a host that has one has the rest too. */
-export function writeHost(files: HostFiles, enrolment: Enrolment): void {
+export function writeHostFiles(files: HostFiles, enrolment: Enrolment): void {
   const { id, configFile, dataDir, certFile, keyFile, caFile, crlFile } = files;
   replaceFile(caFile, enrolment.authorityPem);
   replaceFile(crlFile, enrolment.crlPem);
   replaceFile(certFile, enrolment.certificatePem);
-  const { control, bulk, admin, metrics } = addressesOf(enrolment.listen);
+  const { control, bulk, admin, metrics } = serviceAddressesOf(enrolment.listen);
   const config = {
     id,
     listen: formatAddress(control),
@@ -101,32 +105,32 @@ export function writeHost(files: HostFiles, enrolment: Enrolment): void {
     dataDir,
     group: enrolment.group,
     identity: { certFile, keyFile, caFile, crlFile, renew: true },
-    ...allowList(files),
+    ...allowListSection(files),
     log: { format: 'text' },
   };
   replaceFile(configFile, stringify(config));
 }
 
 /** The section that lets domains arrive on this host's storage pools. Says what it allows. */
-function allowList({ configFile, dataDir, allowedPaths }: HostFiles): {
+function allowListSection({ configFile, dataDir, allowedPaths }: HostFiles): {
   readonly libvirt?: LibvirtSettings;
 } {
   const pools = storagePools(thisHost(), [dirname(configFile), dataDir]);
   for (const { name, paths, servers, objection } of pools) {
     const pool = `the storage pool "${name}" (${[...paths, ...servers].join(', ')})`;
-    report(
+    reportStep(
       objection === null
         ? `domains from other hosts may use ${pool}`
         : `left ${pool} out of the allow list: ${objection}`,
     );
   }
-  for (const each of allowedPaths) report(`domains from other hosts may use ${each}`);
+  for (const each of allowedPaths) reportStep(`domains from other hosts may use ${each}`);
   const allowed = pools.filter(({ objection }) => objection === null);
   const paths = directoriesToAdd([...allowed.flatMap((pool) => pool.paths), ...allowedPaths]);
   const servers = [...new Set(allowed.flatMap((pool) => pool.servers))];
   if (paths.length + servers.length > 0) return { libvirt: { allow: { paths, servers } } };
   if (isInstalled(DEFAULT_LIBVIRT_SOCKET))
-    report(
+    reportStep(
       "domains from other hosts may use only libvirt's own directories; see libvirt.allow.paths",
     );
   return {};
@@ -135,29 +139,29 @@ function allowList({ configFile, dataDir, allowedPaths }: HostFiles): {
 /** Without libvirt's own directories, which need no entry. */
 function directoriesToAdd(paths: readonly string[]): readonly string[] {
   return [...new Set(paths)].filter(
-    (path) => !isInsideDirectories(path, directoriesFor('image', {})),
+    (path) => !isInsideDirectories(path, allowedDirectoriesFor('image', {})),
   );
 }
 
-function addressesOf(control: Address) {
+function serviceAddressesOf(control: Address) {
   const local = (offset: number): Address => ({ host: '127.0.0.1', port: control.port + offset });
   const bulk = { ...control, port: control.port + 1 };
   return { control, bulk, admin: local(2), metrics: local(3) };
 }
 
 /** Reads `--listen`, and checks that the agent will get its four ports. */
-export async function listenAddress(requestedAddress: string): Promise<Address> {
-  const bare = host.read(requestedAddress);
+export async function resolveListenAddress(requestedAddress: string): Promise<Address> {
+  const bareHost = host.read(requestedAddress);
   const listen =
-    bare === null
+    bareHost === null
       ? validateInput(address, '--listen', requestedAddress)
-      : { host: bare, port: DEFAULT_PORT };
+      : { host: bareHost, port: DEFAULT_PORT };
   const hint =
     'Pass --listen with an address of this host that the others can reach, and the first of four free ports: --listen 10.0.0.1:7000';
-  if (isAnyAddress(listen.host) || listen.port === 0 || listen.port > 65_532) {
+  if (isWildcardAddress(listen.host) || listen.port === 0 || listen.port > 65_532) {
     throw new DwcpError('ERR_DWCP_USAGE', `--listen cannot be "${requestedAddress}"`, { hint });
   }
-  for (const each of Object.values(addressesOf(listen))) {
+  for (const each of Object.values(serviceAddressesOf(listen))) {
     const probe = createServer().listen(each);
     await once(probe, 'listening').catch((cause: NodeJS.ErrnoException) => {
       const what = `cannot listen on ${formatAddress(each)}: ${cause.code}`;
@@ -169,16 +173,19 @@ export async function listenAddress(requestedAddress: string): Promise<Address> 
 }
 
 /** This host's only IPv4 address, or that of the interface with the default route. */
-export function ownAddress(): string {
-  const all = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
+export function detectOwnAddress(): string {
+  const candidates = Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
     addresses
       .filter(({ internal, family }) => !internal && family === 'IPv4')
       .map((each) => ({ name, ip: each.address })),
   );
-  const routed = /^(\S+)\t00000000\t/m.exec(readFileSync('/proc/net/route', 'utf8'))?.[1];
-  const chosen = all.length === 1 ? all[0] : all.find(({ name }) => name === routed);
+  const defaultInterface = /^(\S+)\t00000000\t/m.exec(readFileSync('/proc/net/route', 'utf8'))?.[1];
+  const chosen =
+    candidates.length === 1
+      ? candidates[0]
+      : candidates.find(({ name }) => name === defaultInterface);
   if (chosen !== undefined) return chosen.ip;
-  const addressList = all.map(({ ip }) => ip).join(', ') || 'none';
+  const addressList = candidates.map(({ ip }) => ip).join(', ') || 'none';
   throw new DwcpError(
     'ERR_DWCP_USAGE',
     `cannot choose among this host's addresses: ${addressList}`,

@@ -4,18 +4,18 @@ import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { allowNewCluster, formerPeersOf } from '../../actors/assembly/founder.ts';
-import { GROUP } from '../../actors/options/accept.ts';
+import { GROUP_VALIDATORS } from '../../actors/options/accept.ts';
 import { createAuthority } from '../../identity/authority.ts';
 import { loadAuthority, saveAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
-import { crlFileOf, signList } from '../../identity/revocation-signing.ts';
+import { crlFileOf, signNextCrl } from '../../identity/revocation-signing.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { report, startAgent } from './agent-start.ts';
+import { reportStep, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
-import { acceptTokens, printTokens, type TokenOptions } from './tokens.ts';
+import { printTokens, type TokenOptions, validateTokenRequest } from './tokens.ts';
 
 export interface InitOptions extends host.SetupOptions, TokenOptions {
   readonly name?: string;
@@ -23,62 +23,66 @@ export interface InitOptions extends host.SetupOptions, TokenOptions {
   readonly electionMs?: string;
 }
 
-export async function init(hosts: readonly string[], options: InitOptions): Promise<void> {
-  const untilMs = acceptTokens(hosts, options);
+export async function initCluster(hosts: readonly string[], options: InitOptions): Promise<void> {
+  const untilMs = validateTokenRequest(hosts, options);
   const id = validateInput(nodeId, '--name', options.name ?? hostname().split('.')[0]);
   const files = host.hostFiles(id, options);
   const config = files.configFile;
   const directory = grants.authorityDirectoryOf(files);
   // Hosts of an earlier CA can be no part of this cluster.
-  const isNew = options.newCluster === true || !grants.hasAuthorityKey(directory);
+  const isNewCluster = options.newCluster === true || !grants.hasAuthorityKey(directory);
   if (existsSync(config) && (await loadConfig(config)).identity.renew === true) {
     if (!grants.hasAuthorityKey(directory)) host.checkHostUnused(files, []);
-    report(`keeping ${config}, which exists already`);
-  } else await create(files, options, untilMs);
-  await refuseSecondCluster(config, isNew);
+    reportStep(`keeping ${config}, which exists already`);
+  } else await createFirstHost(files, options, untilMs);
+  await refuseSecondCluster(config, isNewCluster);
   await startAgent(config, ({ group }) => group.leader !== null && !!group.cluster?.identity);
-  report(`the CA's key is in ${directory}: back it up, because hosts cannot join without it`);
+  reportStep(`the CA's key is in ${directory}: back it up, because hosts cannot join without it`);
   const members = await withAgent({ config }, (client) => client.groupMembers());
-  const missing = hosts.filter((name) => !members.some((member) => member.host === name));
-  await printTokens({ ...options, config }, missing);
+  const hostsToInvite = hosts.filter((name) => !members.some((member) => member.host === name));
+  await printTokens({ ...options, config }, hostsToInvite);
 }
 
-async function refuseSecondCluster(file: string, isNew: boolean): Promise<void> {
+async function refuseSecondCluster(file: string, isNewCluster: boolean): Promise<void> {
   const config = await loadConfig(file);
   const hasCluster = existsSync(join(config.dataDir, 'owner', 'founders'));
   if (hasCluster || (await formerPeersOf(config)) === null) return;
-  if (isNew) return allowNewCluster(config);
+  if (isNewCluster) return allowNewCluster(config);
   const what = `"${config.id}" belongs to a cluster, but ${config.dataDir} has none: a second one could run the same VMs`;
   throw new DwcpError('ERR_DWCP_CONFIG', what, {
     hint: 'Mount the data directory. If it is lost, run: dwcp host rejoin. If the whole cluster is lost, power off its other hosts, stop this agent, and add --new-cluster.',
   });
 }
 
-async function create(files: host.HostFiles, options: InitOptions, untilMs: number): Promise<void> {
+async function createFirstHost(
+  files: host.HostFiles,
+  options: InitOptions,
+  untilMs: number,
+): Promise<void> {
   const directory = grants.authorityDirectoryOf(files);
-  const isRepeated = grants.hasAuthorityKey(directory);
-  host.checkHostUnused(files, isRepeated ? [] : [files.certFile, files.caFile, directory]);
+  const isRepeatedRun = grants.hasAuthorityKey(directory);
+  host.checkHostUnused(files, isRepeatedRun ? [] : [files.certFile, files.caFile, directory]);
   const electionMs =
     options.electionMs === undefined
       ? undefined
-      : validateInput(GROUP.electionMs, '--election-ms', options.electionMs);
-  const listen = await host.listenAddress(options.listen ?? host.ownAddress());
-  host.createKey(files);
-  if (!isRepeated) {
-    const draft = `${directory}.new`;
-    rmSync(draft, { recursive: true, force: true });
-    saveAuthority(draft, await createAuthority());
-    await signList(draft, []);
-    renameSync(draft, directory);
+      : validateInput(GROUP_VALIDATORS.electionMs, '--election-ms', options.electionMs);
+  const listen = await host.resolveListenAddress(options.listen ?? host.detectOwnAddress());
+  host.createHostKey(files);
+  if (!isRepeatedRun) {
+    const draftDirectory = `${directory}.new`;
+    rmSync(draftDirectory, { recursive: true, force: true });
+    saveAuthority(draftDirectory, await createAuthority());
+    await signNextCrl(draftDirectory, []);
+    renameSync(draftDirectory, directory);
   }
-  const secret = await grants.invite(directory, files.id, untilMs);
+  const secret = await grants.createJoinSecret(directory, files.id, untilMs);
   const request = { host: files.id, secret, publicKey: host.publicKeyOf(files) };
-  host.writeHost(files, {
+  host.writeHostFiles(files, {
     listen,
     group: { electionMs },
-    certificatePem: await grants.redeem(directory, request, async () => false),
+    certificatePem: await grants.redeemJoinToken(directory, request, async () => false),
     authorityPem: loadAuthority(directory).certificatePem,
     crlPem: readFileSync(crlFileOf(directory), 'utf8'),
   });
-  report(`wrote ${files.configFile} for ${files.id} at ${listen.host}`);
+  reportStep(`wrote ${files.configFile} for ${files.id} at ${listen.host}`);
 }

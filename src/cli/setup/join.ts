@@ -6,44 +6,48 @@ import type { GroupMember } from '../../api.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
-import { textOf } from '../../hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../hypervisors/vmm/find-process.ts';
 import { replaceFile } from '../../identity/files.ts';
-import { ask } from '../../identity/online/exchange.ts';
+import { sendCaRequest } from '../../identity/online/exchange.ts';
 import { decodeToken, type JoinToken, sha256 } from '../../identity/online/token.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { describe } from '../commands/group.ts';
+import { formatMemberTable } from '../commands/group.ts';
 import { printResult } from '../output.ts';
 import { awaitAgent, canCommit, POLL_INTERVAL_MS } from '../recovery/await-agent.ts';
-import { report, startAgent } from './agent-start.ts';
+import { reportStep, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
 
 /** Three voters survive the loss of one. More are the operator's choice, but an even number gains nothing. */
 const VOTERS_WANTED = 3;
-const JOIN_WITHIN_MS = 60_000;
-const HOOK_WITHIN_MS = 30_000;
-const TRANSIENT = ['ERR_DWCP_NO_QUORUM', 'ERR_DWCP_OUTCOME_UNKNOWN', 'ERR_DWCP_TIMEOUT'];
+const JOIN_TIMEOUT_MS = 60_000;
+const HOOK_INSTALL_TIMEOUT_MS = 30_000;
+const TRANSIENT_ERROR_CODES = [
+  'ERR_DWCP_NO_QUORUM',
+  'ERR_DWCP_OUTCOME_UNKNOWN',
+  'ERR_DWCP_TIMEOUT',
+];
 
-export async function join(text: string, options: host.SetupOptions): Promise<void> {
+export async function joinWithToken(text: string, options: host.SetupOptions): Promise<void> {
   const token = decodeToken(text === '-' ? readFileSync(0, 'utf8') : text);
   const files = host.hostFiles(token.host, options);
   const config = files.configFile;
   // This file tells a repeated join from one that would overwrite another setup.
-  const mark = `${files.keyFile}.token`;
+  const tokenDigestFile = `${files.keyFile}.token`;
   const digest = sha256(token.secret);
-  if (!existsSync(mark) || readFileSync(mark, 'utf8') !== digest) {
+  if (!existsSync(tokenDigestFile) || readFileSync(tokenDigestFile, 'utf8') !== digest) {
     host.checkHostUnused(files, [files.certFile]);
-    host.createKey(files);
-    replaceFile(mark, digest);
+    host.createHostKey(files);
+    replaceFile(tokenDigestFile, digest);
   }
   if (!existsSync(config)) await enrol(token, files, options);
   await startAgent(config, () => true);
   await joinCluster(config, token);
-  const members = await withAgent({ config }, (client) => voteIfNeeded(client, token.host));
-  await awaitHook(config);
-  printResult(options, members, describe(members));
+  const members = await withAgent({ config }, (client) => becomeVoterIfNeeded(client, token.host));
+  await awaitHookInstalled(config);
+  printResult(options, members, formatMemberTable(members));
 }
 
 async function enrol(
@@ -52,13 +56,13 @@ async function enrol(
   options: host.SetupOptions,
 ): Promise<void> {
   const request = { type: 'join', host: name, secret, publicKey: host.publicKeyOf(files) } as const;
-  const reply = await ask({ host: issuer, address, pin }, request);
+  const reply = await sendCaRequest({ host: issuer, address, pin }, request);
   const { authorityPem, certificatePem, crlPem, electionMs } = reply;
   assert(certificatePem !== undefined && crlPem !== undefined, 'the CA grants or refuses');
-  const listen = await host.listenAddress(options.listen ?? reply.localHost);
+  const listen = await host.resolveListenAddress(options.listen ?? reply.localHost);
   const group = { join: true, electionMs } as const;
-  host.writeHost(files, { listen, group, authorityPem, certificatePem, crlPem });
-  report(`wrote ${files.configFile} for ${name} at ${listen.host}`);
+  host.writeHostFiles(files, { listen, group, authorityPem, certificatePem, crlPem });
+  reportStep(`wrote ${files.configFile} for ${name} at ${listen.host}`);
 }
 
 async function joinCluster(config: string, { host: name, address }: JoinToken): Promise<void> {
@@ -69,22 +73,26 @@ async function joinCluster(config: string, { host: name, address }: JoinToken): 
     }),
   );
   // The log lists an earlier host of this name too. Only a commit shows that this one is in.
-  if (await awaitAgent({ config }, JOIN_WITHIN_MS, canCommit)) return;
-  const what = `"${name}" has not joined within ${JOIN_WITHIN_MS / 1000} s`;
+  if (await awaitAgent({ config }, JOIN_TIMEOUT_MS, canCommit)) return;
+  const what = `"${name}" has not joined within ${JOIN_TIMEOUT_MS / 1000} s`;
   throw new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'See "dwcp status" here and on another host, then repeat this command.',
   });
 }
 
 /** This host may have old definitions of the cluster's domains, which libvirt would start. */
-async function awaitHook(config: string): Promise<void> {
+async function awaitHookInstalled(config: string): Promise<void> {
   const socket = (await loadConfig(config)).libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
-  const isInPlace = async (client: AdminClient): Promise<boolean> => {
-    const guarded = parseGuardedUuids(textOf(hookFileOf(socket)));
+  const isHookCurrent = async (client: AdminClient): Promise<boolean> => {
+    const guardedUuids = parseGuardedUuids(readTextOrEmpty(hookFileOf(socket)));
     const vms = await client.definedVms();
-    return vms.every(({ spec }) => spec.kind !== 'libvirt' || guarded.includes(spec.uuid));
+    return vms.every(({ spec }) => spec.kind !== 'libvirt' || guardedUuids.includes(spec.uuid));
   };
-  if (!isInstalled(socket) || (await awaitAgent({ config }, HOOK_WITHIN_MS, isInPlace))) return;
+  if (
+    !isInstalled(socket) ||
+    (await awaitAgent({ config }, HOOK_INSTALL_TIMEOUT_MS, isHookCurrent))
+  )
+    return;
   const what = `this host has joined, but its agent has not installed ${hookFileOf(socket)}, so libvirt here could start a second copy of a domain`;
   throw new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'See why with "journalctl -u dwcp", then repeat this command.',
@@ -92,21 +100,21 @@ async function awaitHook(config: string): Promise<void> {
 }
 
 /** Outlasts an election, and a moment in which a busy host loses sight of the leader. */
-export async function voteIfNeeded(
+export async function becomeVoterIfNeeded(
   client: Pick<AdminClient, 'groupMembers' | 'changeGroup'>,
   name: string,
 ): Promise<readonly GroupMember[]> {
-  const untilMs = performance.now() + JOIN_WITHIN_MS;
+  const untilMs = performance.now() + JOIN_TIMEOUT_MS;
   for (;;) {
     const members = await client.groupMembers();
     const voters = members.filter(({ vote }) => vote !== 'no').map((member) => member.host);
-    const areEnough = voters.length >= VOTERS_WANTED && voters.length % 2 === 1;
-    if (areEnough && !voters.includes(name)) return members;
+    const hasEnoughVoters = voters.length >= VOTERS_WANTED && voters.length % 2 === 1;
+    if (hasEnoughVoters && !voters.includes(name)) return members;
     try {
       return await client.changeGroup({ type: 'add', host: name });
     } catch (error) {
-      const mayPass = error instanceof DwcpError && TRANSIENT.includes(error.code);
-      if (!mayPass || performance.now() > untilMs) throw error;
+      const isTransient = error instanceof DwcpError && TRANSIENT_ERROR_CODES.includes(error.code);
+      if (!isTransient || performance.now() > untilMs) throw error;
       await sleep(POLL_INTERVAL_MS);
     }
   }

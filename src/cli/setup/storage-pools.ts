@@ -8,7 +8,7 @@ import type { Pool } from '../../protocols/libvirt/disks/pool-volumes.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import type { DoctorHost } from '../doctor/host.ts';
 
-export type PoolHost = Pick<DoctorHost, 'names' | 'readText' | 'realPath'>;
+export type PoolHost = Pick<DoctorHost, 'listDirectory' | 'readText' | 'realPath'>;
 
 export interface StoragePool {
   readonly name: string;
@@ -19,53 +19,67 @@ export interface StoragePool {
   readonly objection: string | null;
 }
 
-const SERVED_TYPES = ['rbd', 'gluster', 'iscsi-direct'];
+const NETWORK_POOL_TYPES = ['rbd', 'gluster', 'iscsi-direct'];
 const pathsUnder = (parent: string, names: string): string[] =>
   names.split(' ').map((name) => `${parent}/${name}`);
-const SYSTEM = [
+const SYSTEM_DIRECTORIES = [
   ...pathsUnder('', 'bin boot efi etc lib lib32 lib64 proc run sbin snap sys tmp usr'),
   ...pathsUnder('/var', 'backups cache log mail spool tmp www'),
   ...pathsUnder('/var/lib', 'apt containers docker dpkg dwcp private rpm systemd'),
   ...pathsUnder('/var/lib/libvirt', 'dnsmasq qemu swtpm'),
 ];
-const HOMES = ['/home', '/root', '/var/home'];
-const USER_IDS = { first: 1000, last: 59_999 };
+const HOME_DIRECTORIES = ['/home', '/root', '/var/home'];
+const REGULAR_UID_RANGE = { first: 1000, last: 59_999 };
 
-/** `own` are the directories of dwcp's keys and data. */
-export function storagePools(host: PoolHost, own: readonly string[]): readonly StoragePool[] {
-  return readPools(host).map((pool) => ({ name: pool.name, ...checkPool(pool, host, own) }));
+/** `dwcpDirectories` are the directories of dwcp's keys and data. */
+export function storagePools(
+  host: PoolHost,
+  dwcpDirectories: readonly string[],
+): readonly StoragePool[] {
+  return readPools(host).map((pool) => ({
+    name: pool.name,
+    ...checkPool(pool, host, dwcpDirectories),
+  }));
 }
 
-function checkPool(pool: Pool, host: PoolHost, own: readonly string[]): Omit<StoragePool, 'name'> {
+function checkPool(
+  pool: Pool,
+  host: PoolHost,
+  dwcpDirectories: readonly string[],
+): Omit<StoragePool, 'name'> {
   const { type, servers } = pool;
   if (type === null) return { paths: [], servers: [], objection: 'its definition cannot be read' };
-  if (SERVED_TYPES.includes(type)) return { paths: [], servers, objection: null };
+  if (NETWORK_POOL_TYPES.includes(type)) return { paths: [], servers, objection: null };
   const path = pool.path || '/';
   const objection = isInsideDirectories(path, ['/dev'])
     ? objectionToDevices(path, type, host)
-    : objectionToDirectory(path, host, own);
+    : objectionToDirectory(path, host, dwcpDirectories);
   return { paths: [path], servers: [], objection };
 }
 
-function objectionToDirectory(path: string, host: PoolHost, own: readonly string[]): string | null {
-  const spellings = (each: string): string[] => [each, host.realPath(each)];
+function objectionToDirectory(
+  path: string,
+  host: PoolHost,
+  dwcpDirectories: readonly string[],
+): string | null {
+  const pathAndRealPath = (each: string): string[] => [each, host.realPath(each)];
   const overlaps = (directories: readonly string[]): boolean =>
     directories
-      .flatMap(spellings)
+      .flatMap(pathAndRealPath)
       .some((other) =>
-        spellings(path).some(
+        pathAndRealPath(path).some(
           (one) => isInsideDirectories(one, [other]) || isInsideDirectories(other, [one]),
         ),
       );
-  if (overlaps([...SYSTEM, '/dev'])) return 'it is a system directory';
-  if (overlaps(own)) return "it holds dwcp's own files";
-  return overlaps([...HOMES, ...userHomes(host)]) ? 'it is a home directory' : null;
+  if (overlaps([...SYSTEM_DIRECTORIES, '/dev'])) return 'it is a system directory';
+  if (overlaps(dwcpDirectories)) return "it holds dwcp's own files";
+  return overlaps([...HOME_DIRECTORIES, ...userHomes(host)]) ? 'it is a home directory' : null;
 }
 
 function userHomes(host: PoolHost): readonly string[] {
   return (host.readText('/etc/passwd') ?? '').split('\n').flatMap((line) => {
     const [, , uid, , , home = ''] = line.split(':');
-    const isUser = Number(uid) >= USER_IDS.first && Number(uid) <= USER_IDS.last;
+    const isUser = Number(uid) >= REGULAR_UID_RANGE.first && Number(uid) <= REGULAR_UID_RANGE.last;
     return isUser && /^\/./.test(home) ? home : [];
   });
 }
@@ -74,8 +88,12 @@ function userHomes(host: PoolHost): readonly string[] {
 function objectionToDevices(path: string, type: string, host: PoolHost): string | null {
   if (!['logical', 'zfs'].includes(type) || ['/dev', '/dev/mapper', '/dev/zvol'].includes(path))
     return "that directory holds the host's own disks too";
-  const tables = `${host.readText('/proc/mounts')}\n${host.readText('/proc/swaps')}`;
-  const used = (tables.match(/^\/dev\/\S+/gm) ?? []).map((device) => host.realPath(device));
-  const volume = host.names(path).find((name) => used.includes(host.realPath(`${path}/${name}`)));
+  const mountsAndSwaps = `${host.readText('/proc/mounts')}\n${host.readText('/proc/swaps')}`;
+  const usedDevices = (mountsAndSwaps.match(/^\/dev\/\S+/gm) ?? []).map((device) =>
+    host.realPath(device),
+  );
+  const volume = host
+    .listDirectory(path)
+    .find((name) => usedDevices.includes(host.realPath(`${path}/${name}`)));
   return volume === undefined ? null : `the host itself uses its volume "${volume}"`;
 }

@@ -1,17 +1,17 @@
 /** Creates join tokens, on the host that has the CA's key. */
 
-import { configFileOf } from '../../agent/config-file.ts';
+import { requireConfigFile } from '../../agent/config-file.ts';
 import type { GroupMember } from '../../api.ts';
 import { loadAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
-import { encodeToken, pinOf } from '../../identity/online/token.ts';
+import { authorityPinOf, encodeToken } from '../../identity/online/token.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { integerInRange } from '../../util/input/number.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { type JsonOption, printResult } from '../output.ts';
-import { report } from './agent-start.ts';
+import { reportStep } from './agent-start.ts';
 
 export interface TokenOptions extends JsonOption {
   readonly config?: string;
@@ -23,7 +23,10 @@ export interface TokenOptions extends JsonOption {
 const HOUR_MS = 3_600_000;
 
 /** Validates the arguments, and returns when the tokens will expire. */
-export function acceptTokens(hosts: readonly string[], { hours = '24' }: TokenOptions): number {
+export function validateTokenRequest(
+  hosts: readonly string[],
+  { hours = '24' }: TokenOptions,
+): number {
   for (const host of hosts) validateInput(nodeId, 'the name of a host', host);
   return (
     Date.now() + validateInput(integerInRange({ min: 1, max: 720 }), '--hours', hours) * HOUR_MS
@@ -31,8 +34,8 @@ export function acceptTokens(hosts: readonly string[], { hours = '24' }: TokenOp
 }
 
 export async function printTokens(options: TokenOptions, hosts: readonly string[]): Promise<void> {
-  const untilMs = acceptTokens(hosts, options);
-  const file = configFileOf(options.config);
+  const untilMs = validateTokenRequest(hosts, options);
+  const file = requireConfigFile(options.config);
   const { id, listen, identity, admin } = await loadConfig(file);
   const directory = grants.authorityDirectoryOf(identity);
   if (identity.renew !== true || !grants.hasAuthorityKey(directory)) {
@@ -41,32 +44,32 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
     });
   }
   const members = await withAgent({ config: file }, (client) => client.groupMembers());
-  const replaced = members.filter(({ host }) => hosts.includes(host));
-  for (const member of replaced) checkReplaceable(member, options);
+  const replacedMembers = members.filter(({ host }) => hosts.includes(host));
+  for (const member of replacedMembers) checkReplaceable(member, options);
   for (const host of hosts) {
     if (!admin.operators.includes(host)) continue;
     throw new DwcpError('ERR_DWCP_IDENTITY', `"${host}" is the name of an operator`, {
       hint: 'Choose another name.',
     });
   }
-  for (const member of replaced) await remove(file, member);
+  for (const member of replacedMembers) await removeOldMember(file, member);
   const issuer = {
     issuer: id,
     address: listen,
-    pin: pinOf(loadAuthority(directory).certificatePem),
+    pin: authorityPinOf(loadAuthority(directory).certificatePem),
   };
   const tokens: { host: string; token: string }[] = [];
   for (const host of new Set(hosts)) {
-    const secret = await grants.invite(directory, host, untilMs);
+    const secret = await grants.createJoinSecret(directory, host, untilMs);
     tokens.push({ host, token: encodeToken({ ...issuer, host, secret }) });
   }
   const validUntil = new Date(untilMs).toISOString();
   const lines = tokens.map(({ host, token }) => `on ${host} run: dwcp join ${token}`);
-  const last =
+  const closingLine =
     tokens.length === 0
       ? 'to add a host, run here: dwcp token HOST'
       : `each token works once, until ${validUntil}; keep it secret`;
-  printResult(options, { host: id, tokens, validUntil }, [...lines, last].join('\n'));
+  printResult(options, { host: id, tokens, validUntil }, [...lines, closingLine].join('\n'));
 }
 
 function checkReplaceable({ host, connected }: GroupMember, options: TokenOptions): void {
@@ -77,12 +80,12 @@ function checkReplaceable({ host, connected }: GroupMember, options: TokenOption
   });
 }
 
-async function remove(config: string, { host, vms }: GroupMember): Promise<void> {
+async function removeOldMember(config: string, { host, vms }: GroupMember): Promise<void> {
   const change = { type: 'remove', host, hostIsFenced: true } as const;
   await withAgent({ config }, (client) => client.changeGroup(change));
-  report(`removed the old ${host} from the cluster`);
+  reportStep(`removed the old ${host} from the cluster`);
   if (vms.length === 0) return;
-  report(
+  reportStep(
     `it owned ${vms.join(', ')}; before the join, run: dwcp host claim ${host} --host-is-fenced`,
   );
 }

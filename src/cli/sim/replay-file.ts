@@ -4,10 +4,10 @@ import { bugOfReplay, plantBug } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
 import { currentCommit } from '../../system/commit.ts';
 import { readText } from '../files.ts';
-import { loadTools, type Tools } from './tools.ts';
+import { loadSimTools, type SimTools } from './tools.ts';
 
 export interface OpenReplay extends Disposable {
-  readonly tools: Tools;
+  readonly tools: SimTools;
   readonly replay: Replay;
   readonly scenario: AnyScenario;
 }
@@ -21,15 +21,15 @@ export async function openReplay(file: string): Promise<OpenReplay> {
   const text = readText(file);
   const bug = bugOfReplay(text);
   if (bug !== null) process.stderr.write(`planting ${bug} in a copy\n`);
-  const copy = bug === null ? null : plantBug(bug);
+  const plantedCopy = bug === null ? null : plantBug(bug);
   try {
-    const tools = await loadTools(copy?.module('sim/tools.js'));
+    const tools = await loadSimTools(plantedCopy?.module('sim/tools.js'));
     const replay = tools.parseReplay(text, file);
     warnOfOtherCommit(replay);
     const scenario = await tools.loadScenario(replay.scenario);
-    return { tools, replay, scenario, [Symbol.dispose]: () => copy?.remove() };
+    return { tools, replay, scenario, [Symbol.dispose]: () => plantedCopy?.remove() };
   } catch (error) {
-    copy?.remove();
+    plantedCopy?.remove();
     throw error;
   }
 }

@@ -21,12 +21,12 @@ export function parseSeeds(text: string): readonly number[] {
 }
 
 /** Selects a shard of the seeds: `2/5` means every fifth seed, starting with the second. */
-export function parseShard<T>(text: string | undefined, seeds: readonly T[]): readonly T[] {
+export function selectShard<T>(text: string | undefined, seeds: readonly T[]): readonly T[] {
   if (text === undefined) return seeds;
   const match = /^(\d+)\/(\d+)$/.exec(text);
-  const [shard, of] = [Number(match?.[1]), Number(match?.[2])];
-  const part = seeds.filter((_, index) => index % of === shard - 1);
-  if (match === null || !(shard >= 1 && shard <= of) || part.length === 0) {
+  const [shard, shardCount] = [Number(match?.[1]), Number(match?.[2])];
+  const shardItems = seeds.filter((_, index) => index % shardCount === shard - 1);
+  if (match === null || !(shard >= 1 && shard <= shardCount) || shardItems.length === 0) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
       `--shard "${text}" is not a valid way to split the ${seeds.length} simulation jobs into parts and run one part`,
@@ -35,11 +35,11 @@ export function parseShard<T>(text: string | undefined, seeds: readonly T[]): re
       },
     );
   }
-  return part;
+  return shardItems;
 }
 
-export function parseCount(text: string | undefined, otherwise: number, option: string): number {
-  if (text === undefined) return otherwise;
+export function parseCount(text: string | undefined, defaultCount: number, option: string): number {
+  if (text === undefined) return defaultCount;
   const count = Number(text);
   if (/^\d+$/.test(text) && Number.isSafeInteger(count) && count > 0) return count;
   throw new DwcpError('ERR_DWCP_USAGE', `${option} takes a whole number above 0, got "${text}"`);

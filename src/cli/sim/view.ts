@@ -7,11 +7,11 @@ import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
 import { type OpenReplay, openReplay } from './replay-file.ts';
 import { parseCount, parseSeeds } from './seeds.ts';
-import { loadTools } from './tools.ts';
+import { loadSimTools } from './tools.ts';
 
-const EVENTS_DEFAULT = 100_000;
+const TIMELINE_EVENTS_DEFAULT = 100_000;
 /** The browser reads the timeline as one string, and JavaScript strings are limited to 512 MiB. */
-const EVENTS_MAX = 500_000;
+const TIMELINE_EVENTS_MAX = 500_000;
 
 interface ViewOptions extends JsonOption {
   readonly out?: string;
@@ -24,20 +24,23 @@ export function addViewCommand(sim: Command): void {
   addCommand(sim, 'view <file>', 'draw a run as one HTML file; writes FILE.html', example)
     .option('--out <file>', 'output file')
     .option('--seed <n>', 'run this seed; the argument then names a scenario')
-    .option('--last <n>', `events to keep, counted from the end (default: ${EVENTS_DEFAULT})`)
-    .action(view);
+    .option(
+      '--last <n>',
+      `events to keep, counted from the end (default: ${TIMELINE_EVENTS_DEFAULT})`,
+    )
+    .action(writeTimelinePage);
 }
 
-async function view(file: string, options: ViewOptions): Promise<void> {
+async function writeTimelinePage(file: string, options: ViewOptions): Promise<void> {
   const { seed } = options;
-  const eventsMax = parseCount(options.last, EVENTS_DEFAULT, '--last');
-  if (eventsMax > EVENTS_MAX) {
-    throw new DwcpError('ERR_DWCP_USAGE', `--last takes at most ${EVENTS_MAX} events`, {
+  const eventsMax = parseCount(options.last, TIMELINE_EVENTS_DEFAULT, '--last');
+  if (eventsMax > TIMELINE_EVENTS_MAX) {
+    throw new DwcpError('ERR_DWCP_USAGE', `--last takes at most ${TIMELINE_EVENTS_MAX} events`, {
       hint: '"dwcp sim shrink" makes a run shorter, "dwcp sim replay --trace" writes every event.',
     });
   }
   process.stderr.write(`running ${file} to record its events\n`);
-  using run = await (seed === undefined ? openReplay(file) : openSeed(file, seed));
+  using run = await (seed === undefined ? openReplay(file) : recordSeedReplay(file, seed));
   const [args, stem] =
     seed === undefined
       ? [`replay ${file}`, file.replace(/\.json$/, '')]
@@ -50,14 +53,14 @@ async function view(file: string, options: ViewOptions): Promise<void> {
   const page = options.out ?? `${stem}.html`;
   // Render with this installation's simulator and not with `run.tools`. That may be a temporary
   // copy with an injected bug, which lacks the viewer's static files.
-  writeText(page, (await loadTools()).timelineHtml(timeline));
+  writeText(page, (await loadSimTools()).timelineHtml(timeline));
   const { events, skippedEvents, sameTrace, violation } = timeline;
   const verdict = violation === null ? 'every check held' : `${violation.checker} violated`;
   const text = `${page}: ${events - skippedEvents} of ${events} events, ${verdict}`;
   printResult(options, { page, events, skippedEvents, sameTrace, violation }, text);
 }
 
-async function openSeed(name: string, seedText: string): Promise<OpenReplay> {
+async function recordSeedReplay(name: string, seedText: string): Promise<OpenReplay> {
   const [seed, ...others] = parseSeeds(seedText);
   if (seed === undefined || others.length > 0) {
     throw new DwcpError(
@@ -68,7 +71,7 @@ async function openSeed(name: string, seedText: string): Promise<OpenReplay> {
       },
     );
   }
-  const tools = await loadTools();
+  const tools = await loadSimTools();
   const scenario = await tools.loadScenario(name);
   const run = { seed, configuration: tools.configure(scenario, { seed }) };
   const origin = { scenario: name, commit: currentCommit() };

@@ -3,18 +3,18 @@ import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Need, NeedsCheckOccasion, UnmetNeed } from '../../ports/vmm/needs.ts';
-import { readLaunch } from '../../protocols/libvirt/launch.ts';
-import { needsAtCutover, needsOf } from '../../protocols/libvirt/needs.ts';
+import { readDomainLaunch } from '../../protocols/libvirt/launch.ts';
+import { hostNeedsOfDomain, needsAtCutover } from '../../protocols/libvirt/needs.ts';
 import { find, parseXml } from '../../protocols/libvirt/xml.ts';
 import { checkUnmetNeeds } from '../../protocols/vmm/admission.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { readDiskParameters } from '../vmm/disk-parameters.ts';
 import type { Domain } from './domain.ts';
 
-type Host = Pick<DomainHost, 'findUnmet'>;
+type Host = Pick<DomainHost, 'findUnmetNeeds'>;
 
 export function admitStart(host: Host, domain: XmlElement): Steps<readonly string[]> {
-  return checkHostNeeds(host, needsOf(domain, null), 'start');
+  return checkHostNeeds(host, hostNeedsOfDomain(domain, null), 'start');
 }
 
 /** `live` must have passed the allow list. */
@@ -24,10 +24,10 @@ export function admitArrival(
   description: GuestDescription,
   occasion: NeedsCheckOccasion,
 ): Steps<readonly string[]> {
-  const { cookie } = readLaunch(description.launch);
+  const { cookie } = readDomainLaunch(description.launch);
   const cpu = cookie === '' ? undefined : find(parseXml(cookie, "the source's cookie"), 'cpu');
   const copied = readDiskParameters(description).copied.map(({ file }) => file);
-  return checkHostNeeds(host, needsOf(live, { copied, cpu }), occasion);
+  return checkHostNeeds(host, hostNeedsOfDomain(live, { copiedFiles: copied, cpu }), occasion);
 }
 
 export function* admitCutover(domain: Domain): Steps<void> {
@@ -43,7 +43,7 @@ function* checkHostNeeds(
   occasion: NeedsCheckOccasion,
 ): Steps<readonly string[]> {
   return checkUnmetNeeds(
-    yield* call<readonly UnmetNeed[]>((done) => host.findUnmet(needs, done)),
+    yield* call<readonly UnmetNeed[]>((done) => host.findUnmetNeeds(needs, done)),
     occasion,
   );
 }

@@ -12,10 +12,14 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
 import { type Job, updateRecord } from './job.ts';
 
-const QUIET_TIMEOUT_MS = 5_000;
-const WAIT_MS = 20;
+const QMP_DRAIN_TIMEOUT_MS = 5_000;
+const LIBVIRT_RETRY_DELAY_MS = 20;
 
-export function referenceOf(id: DomainId, qemu: ProcessId, memoryBytes: number): DomainReference {
+export function domainReferenceOf(
+  id: DomainId,
+  qemu: ProcessId,
+  memoryBytes: number,
+): DomainReference {
   const { name, uuid } = id;
   const { pid, startTicks } = qemu;
   const socketPath = `libvirt:${uuid}:${pid}`;
@@ -34,7 +38,7 @@ export class Domain implements DomainQemu {
   #connection: LibvirtConnection | null = null;
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
-  #openCommands = 0;
+  #qmpCommandsInFlight = 0;
   #isFreezing = false;
   #isDetached = false;
 
@@ -70,11 +74,11 @@ export class Domain implements DomainQemu {
       const what = `"${this.id.name}" is frozen for switchover`;
       return this.host.later(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what))));
     }
-    this.#openCommands += 1;
+    this.#qmpCommandsInFlight += 1;
     this.ask(
       (libvirt, answered) => libvirt.qmp(this.id, command, args, answered),
       (outcome) => {
-        this.#openCommands -= 1;
+        this.#qmpCommandsInFlight -= 1;
         done(outcome);
       },
     );
@@ -87,8 +91,8 @@ export class Domain implements DomainQemu {
 
   *#freeze(): Steps<void> {
     const { name } = this.id;
-    for (let waitedMs = 0; this.#openCommands > 0; waitedMs++) {
-      if (waitedMs === QUIET_TIMEOUT_MS)
+    for (let waitedMs = 0; this.#qmpCommandsInFlight > 0; waitedMs++) {
+      if (waitedMs === QMP_DRAIN_TIMEOUT_MS)
         throw new DwcpError('ERR_DWCP_TIMEOUT', `the QEMU of "${name}" does not answer libvirtd`);
       yield* sleep(this.host.clock, 1);
     }
@@ -149,7 +153,7 @@ export class Domain implements DomainQemu {
   /** A short wait before libvirtd is asked again. Fails if QEMU is gone, or the agent stops. */
   wait(done: Completion<void>): void {
     const { clock } = this.host;
-    clock.setTimer(clock.nowUs() + WAIT_MS * 1000, () => {
+    clock.setTimer(clock.nowUs() + LIBVIRT_RETRY_DELAY_MS * 1000, () => {
       const error = this.#isDetached ? this.#detachedError() : this.exitError();
       done(error === null ? succeeded(undefined) : failed(error));
     });

@@ -12,17 +12,17 @@ import type {
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
 import {
-  type BeginResult,
+  type BeginMigrationResult,
   MIGRATE_FLAGS,
   type Snapshot,
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainReference, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
-import { isDirect } from '../../protocols/libvirt/direct/parameters.ts';
+import { acceptsDirectPath } from '../../protocols/libvirt/direct/parameters.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
-import { checkRunState } from '../../protocols/vmm/source/prepare.ts';
+import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
@@ -30,24 +30,24 @@ import { QemuHandover } from '../vmm/handover/handover.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { dialogueSteps } from '../vmm/run-dialogue.ts';
 import { DomainMemory } from './direct/memory.ts';
-import type { OpenDevices } from './direct/outgoing.ts';
-import { DomainDisks, imagesOf, sharedImagesOf } from './disks/source.ts';
+import type { OpenDeviceMigration } from './direct/outgoing.ts';
+import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 import { describeMetadata } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
-import { remove, SOURCE_FLAGS } from './removal.ts';
+import { removeDomain, SOURCE_MIGRATE_FLAGS } from './removal.ts';
 import {
   completeArrival,
   hasCrashed,
+  persistArrivedDomain,
   readState,
   reclaim,
-  settleArrival,
   unpause,
 } from './run-state.ts';
 import { readSnapshots, restoreSnapshots, setSnapshotsAside } from './snapshots.ts';
 
-const DEFINITION_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
+const DEFINITION_XML_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
 const NO_DIRECT_PATH_REASON = 'the destination offers no direct path for this domain';
 
 export class DomainGuest implements Guest {
@@ -58,11 +58,11 @@ export class DomainGuest implements Guest {
   readonly #memory: DomainMemory;
   readonly #disks: DomainDisks;
   /** Work that resumes, migrates or removes the domain runs one after the other. */
-  readonly #queue: (() => void)[] = [];
+  readonly #serializedWork: (() => void)[] = [];
   #isMigrating = false;
   #isKilled = false;
   /** The images are asked for every second, and the XML seldom changes. */
-  #lastImages: { readonly source: string; readonly images: readonly OpenImage[] } | null = null;
+  #cachedImages: { readonly source: string; readonly images: readonly OpenImage[] } | null = null;
   /** Begin's XML at the last `describe`, and the live XML, which also has the backing chains. */
   #lastDescribed: { readonly xml: string; readonly liveXml: string } | null = null;
 
@@ -124,7 +124,10 @@ export class DomainGuest implements Guest {
 
   /** Begin has checked the domain in `describe`, and its job blocks changes during a hold. */
   preflight(_: PreflightOptions, done: Completion<void>): void {
-    this.#domain.run(dialogueSteps(this.#domain, checkRunState(this.reference.name)), done);
+    this.#domain.run(
+      dialogueSteps(this.#domain, checkMigratableRunState(this.reference.name)),
+      done,
+    );
   }
 
   unfence(done: Completion<void>): void {
@@ -161,7 +164,7 @@ export class DomainGuest implements Guest {
   /** Does not wait for its turn: a reclaim may be waiting for libvirtd, and ends with QEMU. */
   #remove(isSource: boolean, done: Completion<void>): void {
     this.#isKilled = true;
-    this.#domain.run(remove(this.#domain, isSource), (removed) => {
+    this.#domain.run(removeDomain(this.#domain, isSource), (removed) => {
       this.#domain.exitError();
       done(removed);
     });
@@ -183,16 +186,18 @@ export class DomainGuest implements Guest {
       domain.job?.replaceDeadKeeper(domain.host, domain.id);
       return 'fenced';
     }
-    const runs = (yield* readState(domain)).state === 'running';
+    const isRunning = (yield* readState(domain)).state === 'running';
     const { outgoing, incoming } = domain.record;
     // A VM that runs was never frozen, or is known to be ours. So an earlier agent's job may end.
-    const isLeft = runs ? (outgoing ?? incoming) !== undefined : incoming?.hasArrived === true;
-    const isIdle = !this.#isMigrating && !this.#isKilled && this.#queue.length === 0;
-    if (isIdle && isLeft) this.#runSerialized(this.#takeOver(false), () => {});
-    else if (isIdle && runs && this.memory === null)
+    const hasLeftoverMigration = isRunning
+      ? (outgoing ?? incoming) !== undefined
+      : incoming?.hasArrived === true;
+    const isIdle = !this.#isMigrating && !this.#isKilled && this.#serializedWork.length === 0;
+    if (isIdle && hasLeftoverMigration) this.#runSerialized(this.#takeOver(false), () => {});
+    else if (isIdle && isRunning && this.memory === null)
       this.#runSerialized(this.#findDataPath(), () => {});
     if (isIdle) this.#restoreSnapshotsSoon();
-    return runs ? 'running' : 'paused';
+    return isRunning ? 'running' : 'paused';
   }
 
   *#findDataPath(): Steps<void> {
@@ -206,9 +211,9 @@ export class DomainGuest implements Guest {
     if (exit !== null) throw exit;
     const declared = this.#domain.record.sharedDisks ?? [];
     const source = `${JSON.stringify(declared)}${xml}`;
-    if (this.#lastImages?.source !== source)
-      this.#lastImages = { source, images: imagesOf(parseXml(xml), declared) };
-    return this.#lastImages.images;
+    if (this.#cachedImages?.source !== source)
+      this.#cachedImages = { source, images: writableImagesOf(parseXml(xml), declared) };
+    return this.#cachedImages.images;
   }
 
   #xml(flags: number): Steps<string> {
@@ -222,7 +227,7 @@ export class DomainGuest implements Guest {
     const { incoming, outgoing } = domain.record;
     this.#isMigrating = false;
     if (incoming?.hasArrived)
-      yield* tryCall((done) => domain.run(settleArrival(domain, incoming), done));
+      yield* tryCall((done) => domain.run(persistArrivedDomain(domain, incoming), done));
     else if (incoming !== undefined) yield* completeArrival(domain, incoming, staysPaused);
     else if (outgoing !== undefined) yield* this.#reclaim(outgoing);
     else domain.thaw();
@@ -230,7 +235,7 @@ export class DomainGuest implements Guest {
     if (exit !== null && incoming === undefined) throw exit;
     // The VM has arrived or resumed whatever becomes of these.
     this.#restoreSnapshotsSoon();
-    if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.settle());
+    if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.recordImagesHere());
     if (outgoing !== undefined) yield* tryCall<void>((done) => this.#disks.removeLeftovers(done));
   }
 
@@ -255,14 +260,14 @@ export class DomainGuest implements Guest {
   }
 
   /** Checks that libvirt can migrate the domain, and leaves nothing behind. */
-  *#beginWithoutJob(snapshots: readonly Snapshot[]): Steps<BeginResult> {
+  *#beginWithoutJob(snapshots: readonly Snapshot[]): Steps<BeginMigrationResult> {
     const domain = this.#domain;
-    const flags = SOURCE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
-    const obstacles = snapshots.filter(({ kind }) => kind === 'snapshot');
+    const flags = SOURCE_MIGRATE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
+    const blockingSnapshots = snapshots.filter(({ kind }) => kind === 'snapshot');
     try {
-      yield* setSnapshotsAside(domain, obstacles);
-      return yield* call<BeginResult>((done) =>
-        domain.ask((libvirt, next) => libvirt.begin(domain.id, flags, next), done),
+      yield* setSnapshotsAside(domain, blockingSnapshots);
+      return yield* call<BeginMigrationResult>((done) =>
+        domain.ask((libvirt, next) => libvirt.beginMigration(domain.id, flags, next), done),
       );
     } finally {
       yield* restoreSnapshots(domain);
@@ -280,9 +285,15 @@ export class DomainGuest implements Guest {
     const liveXml = yield* this.#xml(0);
     const { xml, cookie } = yield* this.#beginWithoutJob(snapshots);
     this.#lastDescribed = { xml, liveXml };
-    const definition = yield* this.#xml(DEFINITION_FLAGS);
+    const definition = yield* this.#xml(DEFINITION_XML_FLAGS);
     const declaredShared = domain.record.sharedDisks ?? [];
-    const own = { uuid: id.uuid, xml, definition, cookie: cookieText(cookie), declaredShared };
+    const domainLaunch = {
+      uuid: id.uuid,
+      xml,
+      definition,
+      cookie: cookieText(cookie),
+      declaredShared,
+    };
     const live = parseXml(xml);
     const ram = yield* this.#memory.describe(live, options);
     const { launch, disks } = yield* this.#disks.describe(live, declaredShared, options);
@@ -291,7 +302,7 @@ export class DomainGuest implements Guest {
     return {
       ...this.description,
       memoryBytes: ram.memoryBytes ?? domain.memoryBytes,
-      launch: { ...launch, ...ram.launch, ...metadata, ...(own satisfies DomainLaunch) },
+      launch: { ...launch, ...ram.launch, ...metadata, ...(domainLaunch satisfies DomainLaunch) },
       ...(disks.length === 0 ? {} : { disks }),
     };
   }
@@ -311,9 +322,9 @@ export class DomainGuest implements Guest {
       reclaim: (done) => this.unfence(done),
       destroySource: (done) => this.destroySource(done),
     };
-    const openDevices: OpenDevices = (openCarrier, done) =>
+    const openDevices: OpenDeviceMigration = (openCarrier, done) =>
       domain.run(DomainOutgoing.open(vm, options, openCarrier), done);
-    const memory: Steps<OutgoingMigration> = isDirect(options.endpoint)
+    const memory: Steps<OutgoingMigration> = acceptsDirectPath(options.endpoint)
       ? this.#memory.openDirect(options, openDevices)
       : DomainOutgoing.open(vm, options);
     try {
@@ -350,10 +361,10 @@ export class DomainGuest implements Guest {
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
     const run = (): void =>
       this.#domain.run(steps, (outcome) => {
-        this.#queue.shift();
-        this.#queue[0]?.();
+        this.#serializedWork.shift();
+        this.#serializedWork[0]?.();
         done(outcome);
       });
-    if (this.#queue.push(run) === 1) run();
+    if (this.#serializedWork.push(run) === 1) run();
   }
 }

@@ -12,7 +12,7 @@ import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts'
 import type { DomainHost, DomainRecord, DomainReference } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
-import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
+import { baseMemoryBytes, readDomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
@@ -20,22 +20,22 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
 import { admitArrival } from './admission.ts';
 import { IncomingRamAllocator, restrictRestoredRam } from './direct/incoming.ts';
-import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
-import { Domain, referenceOf } from './domain.ts';
+import { type ArrivingDisksDependencies, checkDisks, receiveDisks } from './disks/destination.ts';
+import { Domain, domainReferenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
-import { type AdmittedDomain, prepareDomain, refuseRunning } from './incoming.ts';
+import { type AdmittedDomain, prepareDomain, refuseIfDomainActive } from './incoming.ts';
 import { endJob, updateRecord } from './job.ts';
 import { withMetadataConfirmed } from './metadata.ts';
 import { DomainOrphans } from './orphans.ts';
-import { QEMU_DOWNTIME_LIMIT_MS } from './outgoing.ts';
+import { QEMU_DEFAULT_DOWNTIME_MS } from './outgoing.ts';
 import { validateSnapshots } from './snapshots.ts';
 
 /**
  * What replaces a lost note. That one may have told of a migration whose settings QEMU still has, so
  * the new one assumes a migration, which is undone once the VM runs.
  */
-const LOST_MIGRATION: Partial<DomainRecord> = {
-  outgoing: { wasRunning: false, downtimeLimitMs: QEMU_DOWNTIME_LIMIT_MS },
+const ASSUMED_MIGRATION_RECORD: Partial<DomainRecord> = {
+  outgoing: { wasRunning: false, downtimeLimitMs: QEMU_DEFAULT_DOWNTIME_MS },
 };
 
 export interface AttachOptions {
@@ -47,12 +47,12 @@ export interface AttachOptions {
 export class LibvirtHypervisor implements Hypervisor {
   readonly kind = 'libvirt';
   readonly #host: DomainHost;
-  readonly #ram: IncomingRamAllocator;
+  readonly #ramAllocator: IncomingRamAllocator;
   readonly #orphans: DomainOrphans;
 
   constructor(host: DomainHost) {
     this.#host = host;
-    this.#ram = new IncomingRamAllocator(host);
+    this.#ramAllocator = new IncomingRamAllocator(host);
     this.#orphans = new DomainOrphans(host);
   }
 
@@ -67,9 +67,9 @@ export class LibvirtHypervisor implements Hypervisor {
     const record = host.notes.read(id.name);
     if (record === null && sharedDisks.length === 0) return;
     // The operator may have deleted a damaged note, which the agent has yet to replace.
-    const isDeleted = (): boolean =>
-      !host.notes.problemWith(id.name) && host.findQemu(id.name, id.uuid) !== null;
-    if (record !== null || isDeleted()) updateRecord(host, record ?? id, { sharedDisks });
+    const isRecordDeleted = (): boolean =>
+      !host.notes.readErrorOf(id.name) && host.findQemu(id.name, id.uuid) !== null;
+    if (record !== null || isRecordDeleted()) updateRecord(host, record ?? id, { sharedDisks });
   }
 
   /** Asks libvirtd nothing, because it may be down, or waiting for a frozen QEMU. */
@@ -77,7 +77,7 @@ export class LibvirtHypervisor implements Hypervisor {
     const domain = new Domain(this.#host, reference as DomainReference);
     if (domain.exitError() !== null) return this.#host.later(() => done(succeeded(null)));
     // The note may tell of a migration that has to be completed or undone.
-    const problem = this.#host.notes.problemWith(reference.name);
+    const problem = this.#host.notes.readErrorOf(reference.name);
     if (problem) return this.#host.later(() => done(failed(problem)));
     attempt(() => rewriteRecord(domain));
     this.#host.later(() => done(succeeded(new DomainGuest(domain))));
@@ -116,19 +116,20 @@ export class LibvirtHypervisor implements Hypervisor {
       const xml = parseXml(yield* call<string>((done) => libvirt.xml(id, 0, done)));
       yield* restrictRestoredRam(host.ram, libvirt, { id, pid: qemu.pid, live: xml });
       // Damaged content is usual after a power loss, but a failed read may hide an intact note.
-      const problem = host.notes.problemWith(name);
+      const problem = host.notes.readErrorOf(name);
       if (problem?.errno) throw problem;
       // A note of this very QEMU tells of a migration that must still be completed or undone.
-      let lost: Partial<DomainRecord> = {};
+      let assumedMigration: Partial<DomainRecord> = {};
       if (host.notes.read(name)?.pid !== qemu.pid) {
         // A frozen QEMU cannot be asked, and only a migration freezes it.
         const wasMigrating = problem !== null || host.process(qemu).isFrozen();
-        if (wasMigrating || (yield* ignoresSharedRam(libvirt, id))) lost = LOST_MIGRATION;
+        if (wasMigrating || (yield* ignoresSharedRam(libvirt, id)))
+          assumedMigration = ASSUMED_MIGRATION_RECORD;
         yield* endJob(host, name, null);
         host.notes.remove(name);
       }
-      updateRecord(host, id, { ...lost, sharedDisks, pid: qemu.pid });
-      return new DomainGuest(new Domain(host, referenceOf(id, qemu, baseMemoryBytes(xml))));
+      updateRecord(host, id, { ...assumedMigration, sharedDisks, pid: qemu.pid });
+      return new DomainGuest(new Domain(host, domainReferenceOf(id, qemu, baseMemoryBytes(xml))));
     } finally {
       libvirt.close();
     }
@@ -139,8 +140,11 @@ export class LibvirtHypervisor implements Hypervisor {
     const snapshots = yield* validateSnapshots(this.#host, options.description);
     yield* admitArrival(this.#host, live, options.description, 'migration');
     return yield* receiveDisks(this.#disksOf(live), options, (place) =>
-      this.#ram.reserving({ live: place(live), definition }, options.description, (ram) =>
-        prepareDomain(this.#host, options, { definition: place(definition), snapshots }, ram),
+      this.#ramAllocator.reserving(
+        { liveDomain: place(live), definition },
+        options.description,
+        (ram) =>
+          prepareDomain(this.#host, options, { definition: place(definition), snapshots }, ram),
       ),
     );
   }
@@ -148,7 +152,7 @@ export class LibvirtHypervisor implements Hypervisor {
   *#check(description: GuestDescription): Steps<MigrationWarnings | null> {
     const { live, definition } = this.#admit(description);
     yield* validateSnapshots(this.#host, description);
-    const ram = this.#ram.choose({ live, definition }, description);
+    const ram = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
     const warnings = withMetadataConfirmed(ram.remarks, description);
     const admissionWarnings = yield* admitArrival(this.#host, live, description, 'check');
     const diskSpace = yield* checkDisks(this.#disksOf(live), description);
@@ -159,20 +163,25 @@ export class LibvirtHypervisor implements Hypervisor {
     };
   }
 
-  #disksOf(domain: XmlElement): ArrivingDisks {
+  #disksOf(domain: XmlElement): ArrivingDisksDependencies {
     const host = this.#host;
-    return { host: host.disks, clock: host.clock, domain, allow: (xml) => host.checkXml(xml) };
+    return {
+      host: host.disks,
+      clock: host.clock,
+      domain,
+      checkAllowed: (xml) => host.checkXml(xml),
+    };
   }
 
   #admit({ name, launch }: GuestDescription): AdmittedDomain {
-    const { uuid, xml, definition } = readLaunch(launch);
+    const { uuid, xml, definition } = readDomainLaunch(launch);
     if (this.#host.hook.problem) throw this.#host.hook.problem;
-    refuseRunning(this.#host, name);
+    refuseIfDomainActive(this.#host, name);
     const admit = (text: string): XmlElement => {
       const root = parseXml(text, "the source's domain XML");
-      const isOnly = (path: string, wanted: string): boolean =>
+      const hasSoleValue = (path: string, wanted: string): boolean =>
         findAll(root, path).length === 1 && textAt(root, path) === wanted;
-      if (!isOnly('name', name) || !isOnly('uuid', uuid))
+      if (!hasSoleValue('name', name) || !hasSoleValue('uuid', uuid))
         throw protocolViolation(`the source sent the XML of another domain than "${name}"`);
       this.#host.checkXml(root);
       return root;
@@ -188,7 +197,7 @@ export class LibvirtHypervisor implements Hypervisor {
 function rewriteRecord(domain: Domain): void {
   const { sharedDisks = [], pid, incoming, outgoing } = domain.record;
   if (pid === undefined && (incoming ?? outgoing) === undefined)
-    domain.updateRecord({ ...LOST_MIGRATION, pid: domain.pid });
+    domain.updateRecord({ ...ASSUMED_MIGRATION_RECORD, pid: domain.pid });
   else if (pid === undefined || sharedDisks.length > 0)
     domain.updateRecord({ pid: pid ?? domain.pid });
 }

@@ -31,27 +31,27 @@ import {
   baseMemoryBytes,
   cookieText,
   filterCookie,
-  readLaunch,
+  readDomainLaunch,
 } from '../../protocols/libvirt/launch.ts';
 import { formatXml } from '../../protocols/libvirt/xml.ts';
-import { writeEndpoint } from '../../protocols/vmm/endpoint.ts';
-import { ReturnPath } from '../../protocols/vmm/return-path.ts';
+import { encodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
+import { ReturnPathFilter } from '../../protocols/vmm/return-path.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
 import { DevicePipe } from '../vmm/direct/device-pipe.ts';
 import { offerDisks } from '../vmm/disks/references.ts';
 import { admitCutover } from './admission.ts';
-import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
+import { type ChosenRam, tryReceiveRamDirectly } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
-import { Domain, referenceOf } from './domain.ts';
+import { Domain, domainReferenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endAllJobs, endJob, Job } from './job.ts';
 import { receiveMetadata, withMetadataConfirmed } from './metadata.ts';
 import { jobLostError } from './run-state.ts';
 
-const WATCH_INTERVAL_US = 200_000;
+const QEMU_EXIT_POLL_INTERVAL_US = 200_000;
 
 /** The domain as this host will run and define it. Both have passed the allow list. */
 export interface AdmittedDomain {
@@ -76,13 +76,13 @@ export function* prepareDomain(
     definition,
     snapshots,
   }: { readonly definition: XmlElement; readonly snapshots: readonly Snapshot[] },
-  { live, change, remarks: warnings }: ChosenRam,
+  { liveDomain, sharedRamChange, remarks: warnings }: ChosenRam,
 ): Steps<DomainIncoming> {
   const { name, launch } = options.description;
-  const { uuid, cookie: sourceCookie, declaredShared: sharedDisks } = readLaunch(launch);
+  const { uuid, cookie: sourceCookie, declaredShared: sharedDisks } = readDomainLaunch(launch);
   const cookie = filterCookie(sourceCookie);
   // Another domain of this name may have started while the disks were being prepared.
-  refuseRunning(host, name);
+  refuseIfDomainActive(host, name);
   yield* endAllJobs(host, name);
   const id = { name, uuid };
   const incoming = { definition: formatXml(definition), isFinishing: false };
@@ -95,65 +95,70 @@ export function* prepareDomain(
   });
   let socket: StreamSocket | null = null;
   let memory: ArrivingMemory | null = null;
-  let endWatch: (() => void) | undefined;
+  let stopProgressWatch: (() => void) | undefined;
   try {
     yield* removeLeftoverDomain(job.connection, id);
     // libvirt deletes the TPM state of a transient domain that fails to arrive, even a shared one.
-    if (emulatedTpms(live).length > 0)
+    if (emulatedTpms(liveDomain).length > 0)
       yield* call<DomainId>((done) => job.connection.define(incoming.definition, done));
     socket = host.streams.newSocket(name);
     const destination_xml = formatXml(
-      withMigrationId(withPersistentTpm(live), options.migrationId),
+      withMigrationId(withPersistentTpm(liveDomain), options.migrationId),
     );
     const parameters = { destination_xml, migrate_uri: socket.uri };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
-    endWatch = host.watchStart?.(name, options.onProgress);
-    const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
+    stopProgressWatch = host.watchStart?.(name, options.onProgress);
+    const replyCookie = yield* call<Uint8Array>((done) =>
+      job.connection.prepareMigration(phase, done),
+    );
     yield* receiveMetadata(host, options.description, snapshots);
     const qemu = host.findQemu(name, uuid);
-    if (qemu === null || job.loss !== null) throw jobLostError(name);
-    const domain = new Domain(host, referenceOf(id, qemu, baseMemoryBytes(live)));
+    if (qemu === null || job.connectionLossError !== null) throw jobLostError(name);
+    const domain = new Domain(host, domainReferenceOf(id, qemu, baseMemoryBytes(liveDomain)));
     domain.job = job;
     domain.updateRecord({ pid: qemu.pid });
-    if (change === 'gains' || change === 'keeps') host.ram.restrict(qemu.pid);
-    memory = receiveDirectly(host.ram, qemu.pid, live, options);
+    if (sharedRamChange === 'gains' || sharedRamChange === 'keeps')
+      host.ram.restrictRamFiles(qemu.pid);
+    memory = tryReceiveRamDirectly(host.ram, qemu.pid, liveDomain, options);
     return new DomainIncoming(domain, options, {
       socket,
       memory,
-      cookie: cookieText(answer),
-      files: uncopiedFiles(live, options.description),
+      cookie: cookieText(replyCookie),
+      files: uncopiedFiles(liveDomain, options.description),
       remarks: withMetadataConfirmed(warnings, options.description),
     });
   } catch (error) {
     memory?.close();
     socket?.remove();
-    yield* tryCall<void>((done) => job.connection.finish(name, MIGRATE_FLAGS.live, true, done));
+    yield* tryCall<void>((done) =>
+      job.connection.finishMigration(name, MIGRATE_FLAGS.live, true, done),
+    );
     yield* endJob(host, name, job);
     host.notes.remove(name);
     host.snapshots.remove(uuid);
     throw error;
   } finally {
-    endWatch?.();
+    stopProgressWatch?.();
   }
 }
 
 /** An earlier stay may have left saved memory, which the next start would restore over newer disks. */
 function* removeLeftoverDomain(libvirt: LibvirtConnection, id: DomainId): Steps<void> {
-  const isKnown = function* (): Steps<boolean> {
+  const isDefined = function* (): Steps<boolean> {
     const existingDomain = yield* call<DomainId | null>((done) => libvirt.lookup(id.name, done));
     return existingDomain?.uuid === id.uuid;
   };
-  if (!(yield* isKnown())) return;
+  if (!(yield* isDefined())) return;
   if ((yield* call<DomainState>((done) => libvirt.state(id, done))).state !== 'off') return;
-  const dropped = yield* tryCall<void>((done) => libvirt.undefine(id, done));
-  if (dropped.ok || !(yield* isKnown())) return;
-  const what = `the destination cannot drop its old definition of "${id.name}": ${dropped.error.message}`;
+  const undefineOutcome = yield* tryCall<void>((done) => libvirt.undefine(id, done));
+  if (undefineOutcome.ok || !(yield* isDefined())) return;
+  const what = `the destination cannot drop its old definition of "${id.name}": ${undefineOutcome.error.message}`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Remove it there with: virsh undefine --keep-nvram --keep-tpm --managed-save --snapshots-metadata --checkpoints-metadata',
   });
 }
 
-export function refuseRunning(host: DomainHost, name: string): void {
+export function refuseIfDomainActive(host: DomainHost, name: string): void {
   if (host.findQemu(name) === null) return;
   const what = `a libvirt domain named "${name}" is already active at the destination`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'See it there with: virsh list' });
@@ -169,15 +174,15 @@ export class DomainIncoming implements IncomingGuest {
   readonly #socket: StreamSocket;
   readonly #memory: ArrivingMemory | null;
   readonly #feeder: Feeder;
-  readonly #disks: StorageOffer;
-  readonly #returnPath = new ReturnPath();
-  #watch: Timer | null = null;
+  readonly #storageOffer: StorageOffer;
+  readonly #returnPath = new ReturnPathFilter();
+  #exitPollTimer: Timer | null = null;
   #failure: DwcpError | null = null;
   #hasLoaded = false;
   #isClosed = false;
   /** The digests of the pages as they arrived, for verification after the VM has resumed. */
   #savedDigests: DigestTable | null = null;
-  #ram: RamDigests | null = null;
+  #ramDigests: RamDigests | null = null;
 
   /** Throws when the link is closed. */
   constructor(
@@ -197,17 +202,25 @@ export class DomainIncoming implements IncomingGuest {
     this.#returnPath.releaseLoadedMessage();
     const onEvent = (event: ByteReceiveEvent): void => this.#onReceiveEvent(event);
     // A QEMU that drops its stream too early also exits, which is noticed.
-    const feederOptions = { incoming: options, qemuPath: socket.path, onEvent, onLost: () => {} };
+    const feederOptions = {
+      incoming: options,
+      qemuSocketPath: socket.path,
+      onEvent,
+      onLost: () => {},
+    };
     this.#feeder = memory
       ? new DevicePipe(feederOptions, socket.path)
       : streams.openFeeder(feederOptions, domain.pid);
-    const takesPages = this.#feeder.takesPages === true;
+    const takesPages = this.#feeder.acceptsSeparatePages === true;
     const offer = memory
       ? ({ path: 'direct', isEmpty: memory.wasEmpty, holdsPages: false } as const)
       : ({ path: 'stream', takesPages, reason: warnings.streamReason ?? null } as const);
-    this.#disks = offerDisks(options, files);
-    this.#disks.allow(files);
-    this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: this.#disks.secrets }), cookie };
+    this.#storageOffer = offerDisks(options, files);
+    this.#storageOffer.allow(files);
+    this.endpoint = {
+      ...encodeQemuEndpoint({ memory: offer, keptDisks: this.#storageOffer.secrets }),
+      cookie,
+    };
     if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLostError(domain.id.name));
     this.#watchQemu();
   }
@@ -233,8 +246,8 @@ export class DomainIncoming implements IncomingGuest {
       );
     const { host, pid, record } = this.#domain;
     if (!this.#isClosed && record.incoming?.isFinishing === false) {
-      this.#ram ??= host.streams.openArrivedDigests(pid, this.#options);
-      return this.#ram.read(firstPage, pageCount, done);
+      this.#ramDigests ??= host.streams.openArrivedDigests(pid, this.#options);
+      return this.#ramDigests.read(firstPage, pageCount, done);
     }
     const what =
       "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
@@ -283,13 +296,13 @@ export class DomainIncoming implements IncomingGuest {
     if (event.type !== 'return') return;
     const step = attempt(() => this.#returnPath.push(event.bytes));
     if (!step.ok) return this.#fail(step.error);
-    this.#hasLoaded = step.value.loaded;
-    if (step.value.forward.length > 0) this.#feeder.sendToSource(step.value.forward);
+    this.#hasLoaded = step.value.isVmLoaded;
+    if (step.value.bytesToForward.length > 0) this.#feeder.sendToSource(step.value.bytesToForward);
   }
 
   #watchQemu(): void {
     const { clock } = this.#domain.host;
-    this.#watch = clock.setTimer(clock.nowUs() + WATCH_INTERVAL_US, () => {
+    this.#exitPollTimer = clock.setTimer(clock.nowUs() + QEMU_EXIT_POLL_INTERVAL_US, () => {
       const exit = this.#domain.exitError();
       if (exit === null) this.#watchQemu();
       else this.#fail(exit);
@@ -305,11 +318,11 @@ export class DomainIncoming implements IncomingGuest {
   #close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#watch?.cancel();
+    this.#exitPollTimer?.cancel();
     this.#feeder.close();
-    this.#disks.close();
+    this.#storageOffer.close();
     this.#memory?.close();
-    this.#ram?.close();
+    this.#ramDigests?.close();
     this.#socket.remove();
   }
 

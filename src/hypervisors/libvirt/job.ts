@@ -7,19 +7,23 @@ import { attempt, call, type Steps } from '../../util/steps.ts';
 export class Job {
   readonly connection: LibvirtConnection;
   /** Set once libvirtd has closed the connection, and so has lost the job. */
-  loss: DwcpError | null = null;
+  connectionLossError: DwcpError | null = null;
   onLost: (error: DwcpError) => void = () => {};
-  readonly #label: string;
+  readonly #keeperLabel: string;
   #isStartingKeeper = false;
   #isEnded = false;
 
-  /** Opens the connection and starts its keeper. Both are noted, with `role`, before any phase. */
-  static *open(host: DomainHost, domain: DomainId, role: Partial<DomainRecord>): Steps<Job> {
+  /** Opens the connection and starts its keeper. Both are noted, with `recordChanges`, before any phase. */
+  static *open(
+    host: DomainHost,
+    domain: DomainId,
+    recordChanges: Partial<DomainRecord>,
+  ): Steps<Job> {
     const label = host.keeperLabel(domain.name);
     const job = new Job(yield* call<LibvirtConnection>((done) => host.daemon.connect(done)), label);
     try {
       const keeper = yield* call<ProcessId>((done) => job.connection.startKeeper(label, done));
-      const recorded = attempt(() => updateRecord(host, domain, { ...role, keeper }));
+      const recorded = attempt(() => updateRecord(host, domain, { ...recordChanges, keeper }));
       if (recorded.ok) return job;
       yield* call<void>((done) => host.process(keeper).kill(done));
       throw recorded.error;
@@ -30,21 +34,21 @@ export class Job {
   }
 
   private constructor(connection: LibvirtConnection, label: string) {
-    this.#label = label;
+    this.#keeperLabel = label;
     this.connection = connection;
     connection.onClose((error) => {
-      this.loss = error;
+      this.connectionLossError = error;
       this.onLost(error);
     });
   }
 
   /** Without a keeper, this agent's end would leave libvirtd waiting for the frozen QEMU. */
   replaceDeadKeeper(host: DomainHost, domain: DomainId): void {
-    const dead = host.notes.read(domain.name)?.keeper;
-    if (this.#isStartingKeeper || this.#isEnded || this.loss !== null) return;
-    if (dead === undefined || host.process(dead).isAlive()) return;
+    const recordedKeeper = host.notes.read(domain.name)?.keeper;
+    if (this.#isStartingKeeper || this.#isEnded || this.connectionLossError !== null) return;
+    if (recordedKeeper === undefined || host.process(recordedKeeper).isAlive()) return;
     this.#isStartingKeeper = true;
-    this.connection.startKeeper(this.#label, (started) => {
+    this.connection.startKeeper(this.#keeperLabel, (started) => {
       this.#isStartingKeeper = false;
       if (!started.ok) return;
       const keeper = started.value;
@@ -87,6 +91,6 @@ export function updateRecord(
 ): void {
   const record = { ...notes.read(name), ...changes, name, uuid };
   const { sharedDisks, sharedImages = [] } = record;
-  if (sharedDisks !== undefined) hook.keepOwners(uuid, [...sharedDisks, ...sharedImages]);
+  if (sharedDisks !== undefined) hook.preserveImageOwners(uuid, [...sharedDisks, ...sharedImages]);
   notes.write(record);
 }

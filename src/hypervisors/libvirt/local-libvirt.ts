@@ -19,7 +19,7 @@ import {
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import type { FindUnmet } from '../../ports/vmm/needs.ts';
+import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { writtenFiles } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
@@ -30,7 +30,7 @@ import { admitStart } from './admission.ts';
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
   /** What the last finished search found on top of the domain's disks. */
-  found(name: string): readonly DomainOverlay[] | undefined;
+  lastFoundOverlays(name: string): readonly DomainOverlay[] | undefined;
   /** Searches again. Without disks, it forgets the domain. */
   search(name: string, disks: readonly string[]): void;
 }
@@ -40,7 +40,7 @@ export interface LocalLibvirtDependencies
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
-  readonly findUnmet: FindUnmet;
+  readonly findUnmetNeeds: FindUnmetNeeds;
   readonly findQemu: DomainHost['findQemu'];
   readonly watchStart?: DomainHost['watchStart'];
   readonly isPresent: () => boolean;
@@ -57,8 +57,8 @@ export interface LocalLibvirtDependencies
   readonly checkFiles: (name: string, spec: DomainSpec, done: Completion<void>) => void;
 }
 
-const DEFINITION = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
-const POLL_INTERVAL_MS = 100;
+const DEFINITION_XML_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
+const ATTACH_POLL_INTERVAL_MS = 100;
 /** Restoring a saved VM can take long. After this, the periodic look takes the domain over. */
 const START_TIMEOUT_US = 60_000_000;
 
@@ -98,7 +98,7 @@ export class HostLibvirt implements LocalLibvirt {
       return void clock.setTimer(clock.nowUs(), () =>
         done(mayExist.ok ? succeeded(null) : mayExist),
       );
-    const found = overlays?.found(name);
+    const found = overlays?.lastFoundOverlays(name);
     const read: typeof done = (outcome) => {
       const domain = outcome.ok ? outcome.value : null;
       attempt(() => overlays?.search(name, domain?.isActive ? writtenFiles(domain) : []));
@@ -107,7 +107,7 @@ export class HostLibvirt implements LocalLibvirt {
     this.#run(read, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);
       if (domain === null) return null;
-      const xml = yield* call<string>((next) => libvirt.xml(domain, DEFINITION, next));
+      const xml = yield* call<string>((next) => libvirt.xml(domain, DEFINITION_XML_FLAGS, next));
       const autostart = yield* call<boolean>((next) => libvirt.autostart(domain, next));
       const isActive = (yield* stateOf(libvirt, name)).state !== 'off';
       return { uuid: domain.uuid, xml, autostart, isActive, isSaved: isSaved(name) };
@@ -148,11 +148,12 @@ export class HostLibvirt implements LocalLibvirt {
   ): void {
     const dependencies = this.#dependencies;
     this.#run(done, function* (libvirt) {
-      const local = yield* lookup(libvirt, name);
-      if (local !== null && local.uuid !== spec.uuid) throw domainNameConflictError(name);
+      const localDomain = yield* lookup(libvirt, name);
+      if (localDomain !== null && localDomain.uuid !== spec.uuid)
+        throw domainNameConflictError(name);
       const xml =
-        local !== null && isHome
-          ? yield* call<string>((next) => libvirt.xml(local, DEFINITION, next))
+        localDomain !== null && isHome
+          ? yield* call<string>((next) => libvirt.xml(localDomain, DEFINITION_XML_FLAGS, next))
           : spec.xml;
       return yield* admitStart(dependencies, parseXml(xml));
     });
@@ -165,9 +166,9 @@ export class HostLibvirt implements LocalLibvirt {
     done: Completion<Guest>,
     onProgress?: OnProgress,
   ): void {
-    const endWatch = this.#dependencies.watchStart?.(name, onProgress);
+    const stopProgressWatch = this.#dependencies.watchStart?.(name, onProgress);
     runSteps(this.#dependencies.clock, this.#start(name, spec, isHome), (started) => {
-      endWatch?.();
+      stopProgressWatch?.();
       done(started);
     });
   }
@@ -194,33 +195,33 @@ export class HostLibvirt implements LocalLibvirt {
     isHome: boolean,
   ): Steps<DwcpError | null> {
     const domain = { name, uuid: spec.uuid };
-    const local = yield* lookup(libvirt, name);
-    if (local !== null && local.uuid !== spec.uuid) throw domainNameConflictError(name);
-    if (local === null || !isHome) {
+    const localDomain = yield* lookup(libvirt, name);
+    if (localDomain !== null && localDomain.uuid !== spec.uuid) throw domainNameConflictError(name);
+    if (localDomain === null || !isHome) {
       if ((yield* stateOf(libvirt, name)).state !== 'off') throw unmanagedCopyError(name);
       const refusal = this.check(name, spec);
       if (refusal !== null) throw refusal;
       yield* call<void>((next) => this.#dependencies.checkFiles(name, spec, next));
       // An old definition may have saved memory, which libvirt would restore over newer disks.
       // Any other is only replaced, because libvirt does not undefine a domain with snapshots.
-      if (local !== null && this.#dependencies.isSaved(name))
-        yield* call<void>((next) => libvirt.undefine(local, next));
+      if (localDomain !== null && this.#dependencies.isSaved(name))
+        yield* call<void>((next) => libvirt.undefine(localDomain, next));
       yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
     }
     const started = yield* tryCall<void>((next) => libvirt.start(domain, next));
     return started.ok ? null : started.error;
   }
 
-  *#attach(name: string, sharedDisks: readonly string[], ifOff: DwcpError): Steps<Guest> {
+  *#attach(name: string, sharedDisks: readonly string[], errorIfShutOff: DwcpError): Steps<Guest> {
     const { clock, attach } = this.#dependencies;
     const endUs = clock.nowUs() + START_TIMEOUT_US;
     let problem = 'it is still starting, or in a migration';
-    for (; clock.nowUs() < endUs; yield* sleep(clock, POLL_INTERVAL_MS)) {
+    for (; clock.nowUs() < endUs; yield* sleep(clock, ATTACH_POLL_INTERVAL_MS)) {
       const stateOutcome = yield* tryCall<DomainState>((done) => {
         this.#run(done, (libvirt) => stateOf(libvirt, name));
       });
       if (!stateOutcome.ok) problem = stateOutcome.error.message;
-      else if (stateOutcome.value.state === 'off') throw ifOff;
+      else if (stateOutcome.value.state === 'off') throw errorIfShutOff;
       else if (stateOutcome.value.pausedBy !== 'migration') {
         const guest = yield* tryCall<Guest>((done) => attach(name, sharedDisks, done));
         if (guest.ok) return guest.value;

@@ -1,10 +1,10 @@
 /** What travels with a domain besides its XML: snapshots, checkpoints and Open vSwitch port data. */
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, PortData } from '../../ports/libvirt/host.ts';
+import type { DomainHost, SwitchPortData } from '../../ports/libvirt/host.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
-import { readLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
+import { readDomainLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
 import { checkSnapshotSurvivesCopy, memoryFileOf } from '../../protocols/libvirt/snapshots.ts';
 import { WarningCollector } from '../../protocols/migration/warnings.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
@@ -13,15 +13,15 @@ import { packSnapshots } from './snapshots.ts';
 
 const METADATA_KEYS = ['snapshots', 'checkpoints', 'portData'];
 
-/** Returns the keys to add to the launch data. `copied` are the names of the disks that are copied. */
+/** Returns the keys to add to the launch data. `copiedDiskNames` are the names of the disks that are copied. */
 export function* describeMetadata(
   { host, id, record }: Domain,
   snapshots: readonly Snapshot[],
-  copied: readonly string[],
+  copiedDiskNames: readonly string[],
 ): Steps<GuestDescription['launch']> {
   const warnings = new WarningCollector();
   for (const snapshot of snapshots) {
-    checkSnapshotSurvivesCopy(snapshot, copied);
+    checkSnapshotSurvivesCopy(snapshot, copiedDiskNames);
     const file = memoryFileOf(snapshot);
     if (file !== undefined && !isDeclaredShared(file, record.sharedDisks ?? []))
       warnings.warn(
@@ -39,9 +39,9 @@ function* portDataOf(
   { switchPorts }: DomainHost,
   uuid: string,
   warnings: WarningCollector,
-): Steps<PortData | undefined> {
+): Steps<SwitchPortData | undefined> {
   if (switchPorts === undefined) return undefined;
-  const read = yield* tryCall<PortData>((done) => switchPorts.read(uuid, done));
+  const read = yield* tryCall<SwitchPortData>((done) => switchPorts.read(uuid, done));
   if (!read.ok) warnings.warn(`any Open vSwitch port data stays behind: ${read.error.message}`);
   if (!read.ok || Object.keys(read.value).length === 0) return undefined;
   warnings.expect('portData', 'its Open vSwitch port data', 'warn');
@@ -54,7 +54,7 @@ export function* receiveMetadata(
   description: GuestDescription,
   snapshots: readonly Snapshot[],
 ): Steps<void> {
-  const { uuid } = readLaunch(description.launch);
+  const { uuid } = readDomainLaunch(description.launch);
   if (snapshots.length === 0) host.snapshots.remove(uuid);
   else yield* call<void>((done) => host.snapshots.write(uuid, snapshots, done));
   const { switchPorts } = host;
@@ -67,7 +67,10 @@ export function withMetadataConfirmed(
   warnings: MigrationWarnings,
   { launch }: GuestDescription,
 ): MigrationWarnings {
-  const own = new WarningCollector();
-  own.honour(launch, METADATA_KEYS);
-  return { ...warnings, honoured: [...warnings.honoured, ...(own.replyFields?.honoured ?? [])] };
+  const collector = new WarningCollector();
+  collector.honour(launch, METADATA_KEYS);
+  return {
+    ...warnings,
+    honoured: [...warnings.honoured, ...(collector.replyFields?.honoured ?? [])],
+  };
 }

@@ -2,13 +2,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { DomainHost, DomainRecord } from '../../ports/libvirt/host.ts';
 import { runSteps, type Steps } from '../../util/steps.ts';
-import { Domain, referenceOf } from './domain.ts';
+import { Domain, domainReferenceOf } from './domain.ts';
 import { endJob } from './job.ts';
-import { remove } from './removal.ts';
+import { removeDomain } from './removal.ts';
 
 export class DomainOrphans {
   readonly #host: DomainHost;
-  #keep: ReadonlySet<string> = new Set();
+  #socketPathsToKeep: ReadonlySet<string> = new Set();
   /** The notes whose clean-up failed in a review. */
   readonly #failedCleanUps: DomainRecord[] = [];
 
@@ -18,7 +18,7 @@ export class DomainOrphans {
 
   /** Runs as the agent starts. Returns the socket paths of the QEMUs that it ended. */
   *removeAll(keep: ReadonlySet<string>): Steps<readonly string[]> {
-    this.#keep = keep;
+    this.#socketPathsToKeep = keep;
     const removed: string[] = [];
     for (const record of this.#host.notes.all())
       removed.push(...(yield* this.#removeIfOrphan(record)));
@@ -38,7 +38,7 @@ export class DomainOrphans {
   /** A note that has changed belongs to this agent, and may be that of a migration in progress. */
   *#removeIfUnchanged(record: DomainRecord): Steps<void> {
     const { notes } = this.#host;
-    const problem = notes.problemWith(record.name);
+    const problem = notes.readErrorOf(record.name);
     if (problem !== null) throw problem;
     if (isDeepStrictEqual(notes.read(record.name), record)) yield* this.#removeIfOrphan(record);
   }
@@ -52,12 +52,12 @@ export class DomainOrphans {
       host.notes.remove(record.name);
       return [];
     }
-    const reference = referenceOf(record, qemu, 0);
+    const reference = domainReferenceOf(record, qemu, 0);
     // The domain may have been started again since the QEMU of its note ended.
     const isRecordedProcess = (record.pid ?? qemu.pid) === qemu.pid;
     const hasNeverRun = isRecordedProcess && record.incoming?.isFinishing === false;
-    if (this.#keep.has(reference.socketPath) || !hasNeverRun) return [];
-    yield* remove(new Domain(host, reference));
+    if (this.#socketPathsToKeep.has(reference.socketPath) || !hasNeverRun) return [];
+    yield* removeDomain(new Domain(host, reference));
     return [reference.socketPath];
   }
 }

@@ -7,13 +7,17 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../ports/hypervisor.ts';
-import type { BeginResult } from '../../ports/libvirt/daemon.ts';
+import type { BeginMigrationResult } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../ports/vmm/ram.ts';
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
-import { cookieOf, readLaunch, redirectsViewers } from '../../protocols/libvirt/launch.ts';
+import {
+  filteredCookieOf,
+  readDomainLaunch,
+  redirectsSpiceViewers,
+} from '../../protocols/libvirt/launch.ts';
 import {
   DomainSource,
   type DomainSourceEffect,
@@ -22,12 +26,12 @@ import {
 } from '../../protocols/libvirt/source.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { fieldsOf, listOf, numberOf } from '../../protocols/vmm/answers.ts';
-import { readEndpoint } from '../../protocols/vmm/endpoint.ts';
+import { decodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
-import { passThrough } from '../vmm/carrier.ts';
+import { passThroughCarrier } from '../vmm/carrier.ts';
 import { useOfferedDisks } from '../vmm/disks/references.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
@@ -35,13 +39,13 @@ import { PendingRequests } from '../vmm/pending-requests.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
 import type { Domain } from './domain.ts';
 import { Job } from './job.ts';
-import { SOURCE_FLAGS } from './removal.ts';
-import { matchDescribedSnapshots, readSnapshots, setSnapshotsAside } from './snapshots.ts';
+import { SOURCE_MIGRATE_FLAGS } from './removal.ts';
+import { matchesDescribedSnapshots, readSnapshots, setSnapshotsAside } from './snapshots.ts';
 
-export const QEMU_DOWNTIME_LIMIT_MS = 300;
+export const QEMU_DEFAULT_DOWNTIME_MS = 300;
 /** How much downtime SPICE viewers may add. A slower one has to connect again. */
-const VIEWERS_TIMEOUT_US = 500_000;
-const VIEWERS_POLL_MS = 5;
+const SPICE_HANDOVER_TIMEOUT_US = 500_000;
+const SPICE_POLL_INTERVAL_MS = 5;
 
 export interface SourceDomain {
   readonly domain: Domain;
@@ -59,7 +63,7 @@ interface MigrationResources {
   readonly socket: StreamSocket;
   readonly digests: MemoryDigests | null;
   readonly sendsPages: boolean;
-  readonly files: readonly string[];
+  readonly uncopiedDiskFiles: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => Carrier;
 }
 
@@ -71,10 +75,10 @@ export class DomainOutgoing implements OutgoingMigration {
   readonly #options: OutgoingOptions;
   readonly #resources: MigrationResources;
   readonly #carrier: Carrier;
-  readonly #stopReferences: () => void;
+  readonly #stopUsingOfferedDisks: () => void;
   readonly #machine: DomainSource;
   readonly #runner: MachineRunner<DomainSourceTag, DomainSourceInput, DomainSourceEffect>;
-  readonly #pending = new PendingRequests();
+  readonly #pendingRequests = new PendingRequests();
   #isClosed = false;
 
   /**
@@ -85,21 +89,25 @@ export class DomainOutgoing implements OutgoingMigration {
   static *open(
     vm: SourceDomain,
     options: OutgoingOptions,
-    ownCarrier?: (options: CarrierOptions) => Carrier,
+    openCustomCarrier?: (options: CarrierOptions) => Carrier,
   ): Steps<DomainOutgoing> {
     const { domain } = vm;
     const { streams, later } = domain.host;
-    const cookie = cookieOf(options.endpoint);
+    const cookie = filteredCookieOf(options.endpoint);
     const job = yield* beginMigrationJob(vm, options);
-    const files = uncopiedFiles(parseXml(readLaunch(options.launch).xml), options);
-    const digests = ownCarrier
+    const files = uncopiedFiles(parseXml(readDomainLaunch(options.launch).xml), options);
+    const digests = openCustomCarrier
       ? null
       : yield* call<MemoryDigests>((done) => streams.openDigests(domain, options.digestKey, done));
-    const offer = readEndpoint(options.endpoint).memory;
-    const sendsPages = ownCarrier === undefined && offer.path === 'stream' && offer.takesPages;
+    const offer = decodeQemuEndpoint(options.endpoint).memory;
+    const sendsPages =
+      openCustomCarrier === undefined && offer.path === 'stream' && offer.takesPages;
     const openCarrier = (carrierOptions: CarrierOptions): Carrier => {
       if (sendsPages) return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
-      return ownCarrier?.(carrierOptions) ?? passThrough(carrierOptions, later.bind(domain.host));
+      return (
+        openCustomCarrier?.(carrierOptions) ??
+        passThroughCarrier(carrierOptions, later.bind(domain.host))
+      );
     };
     const socket = streams.newSocket(domain.id.name);
     try {
@@ -109,7 +117,7 @@ export class DomainOutgoing implements OutgoingMigration {
         socket,
         digests,
         sendsPages,
-        files,
+        uncopiedDiskFiles: files,
         openCarrier,
       });
     } catch (error) {
@@ -118,18 +126,18 @@ export class DomainOutgoing implements OutgoingMigration {
     }
   }
 
-  private constructor(vm: SourceDomain, options: OutgoingOptions, opened: MigrationResources) {
+  private constructor(vm: SourceDomain, options: OutgoingOptions, resources: MigrationResources) {
     const { domain } = vm;
     const { clock } = domain.host;
     const { link, transferId, epoch, profile } = options;
-    const offer = readEndpoint(options.endpoint).memory;
+    const offer = decodeQemuEndpoint(options.endpoint).memory;
     const destinationReason = offer.path === 'stream' ? offer.reason : null;
     this.memory = { dataPath: 'stream', reason: destinationReason ?? vm.streamReason };
-    this.comparesBefore = !opened.sendsPages;
-    this.uncompared = opened.digests?.uncompared ?? null;
+    this.comparesBefore = !resources.sendsPages;
+    this.uncompared = resources.digests?.coverageWarning ?? null;
     this.#vm = vm;
     this.#options = options;
-    this.#resources = opened;
+    this.#resources = resources;
     this.#machine = new DomainSource(domain.id.name, options.maxDowntimeMs);
     this.#runner = new MachineRunner({
       machine: { step: (input) => this.#machine.step({ ...input, nowUs: clock.nowUs() }) },
@@ -138,16 +146,20 @@ export class DomainOutgoing implements OutgoingMigration {
       perform: (effect) => this.#perform(effect),
     });
     const onFailure = (error: DwcpError): void => this.#runner.send({ type: 'broke', error });
-    const listenPath = opened.socket.path;
+    const listenPath = resources.socket.path;
     // The end of QEMU's stream comes before Perform returns, and so is too early for the freeze.
     const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
-    this.#carrier = opened.openCarrier({
+    this.#carrier = resources.openCarrier({
       ...carrierOptions,
-      ramBlocks: opened.digests?.blocks,
+      ramBlocks: resources.digests?.blocks,
       onFailure,
     });
-    this.#stopReferences = useOfferedDisks(options, opened.files, domain.memoryBytes);
-    opened.job.onLost = onFailure;
+    this.#stopUsingOfferedDisks = useOfferedDisks(
+      options,
+      resources.uncopiedDiskFiles,
+      domain.memoryBytes,
+    );
+    resources.job.onLost = onFailure;
     this.#runner.listen();
   }
 
@@ -181,7 +193,7 @@ export class DomainOutgoing implements OutgoingMigration {
 
   /** Completes when Perform has returned. */
   stopAndCopy(done: Completion<RoundReport>): void {
-    this.#stopReferences();
+    this.#stopUsingOfferedDisks();
     this.#request({ type: 'stopAndCopy' }, done);
   }
 
@@ -210,7 +222,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#isClosed = true;
     this.#runner.send({ type: 'close' });
     this.#runner.stopListening();
-    this.#stopReferences();
+    this.#stopUsingOfferedDisks();
     this.#carrier.close();
     this.#resources.digests?.close();
     this.#resources.socket.remove();
@@ -222,19 +234,19 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 
   #request<T>(input: DomainSourceInput & { readonly type: Request }, done: Completion<T>): void {
-    this.#pending.add(input.type, done);
+    this.#pendingRequests.add(input.type, done);
     if (this.#isClosed) this.#cancelPending();
     else this.#runner.send(input);
   }
 
   #answer(request: Request, outcome: Outcome<unknown>): void {
-    const done = this.#pending.take(request);
+    const done = this.#pendingRequests.take(request);
     this.#vm.domain.host.later(() => done?.(outcome));
   }
 
   #cancelPending(): void {
     const { id, host } = this.#vm.domain;
-    this.#pending.cancel(id.name, host);
+    this.#pendingRequests.cancel(id.name, host);
   }
 
   #perform(effect: DomainSourceEffect): void {
@@ -255,10 +267,10 @@ export class DomainOutgoing implements OutgoingMigration {
         return answer(effect.tag)(attempt(() => recordWasRunning(domain, effect.wasRunning)));
       case 'perform': {
         const parameters = { migrate_uri: socket.uri };
-        const phase = { parameters, cookie, flags: SOURCE_FLAGS };
-        return job.connection.perform(domain.id, phase, (performed) => {
-          if (performed.ok && redirectsViewers(cookie))
-            domain.run(awaitViewers(domain), answer(effect.tag));
+        const phase = { parameters, cookie, flags: SOURCE_MIGRATE_FLAGS };
+        return job.connection.performMigration(domain.id, phase, (performed) => {
+          if (performed.ok && redirectsSpiceViewers(cookie))
+            domain.run(awaitSpiceHandover(domain), answer(effect.tag));
           else answer(effect.tag)(performed);
         });
       }
@@ -282,16 +294,19 @@ function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<J
   const { domain, describedLiveXml } = vm;
   const { host, id } = domain;
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
-  const downtimeLimitMs = numberOf(fieldsOf(settings)['downtime-limit']) ?? QEMU_DOWNTIME_LIMIT_MS;
+  const downtimeLimitMs =
+    numberOf(fieldsOf(settings)['downtime-limit']) ?? QEMU_DEFAULT_DOWNTIME_MS;
   const outgoing = { wasRunning: false, downtimeLimitMs };
   const snapshots = yield* readSnapshots(domain);
-  if (!matchDescribedSnapshots(snapshots, options.launch ?? {}))
+  if (!matchesDescribedSnapshots(snapshots, options.launch ?? {}))
     throw domainChangedError(id.name, 'its snapshots or checkpoints differ');
   const job = yield* Job.open(host, id, { outgoing });
   domain.job = job;
   yield* setSnapshotsAside(domain, snapshots);
-  const { xml } = yield* call<BeginResult>((done) => job.connection.begin(id, SOURCE_FLAGS, done));
-  const change = findDomainChange(readLaunch(options.launch).xml, xml, describedLiveXml);
+  const { xml } = yield* call<BeginMigrationResult>((done) =>
+    job.connection.beginMigration(id, SOURCE_MIGRATE_FLAGS, done),
+  );
+  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml, describedLiveXml);
   if (change === null) return job;
   throw domainChangedError(id.name, `its XML differs at ${change}`);
 }
@@ -302,10 +317,10 @@ function domainChangedError(name: string, difference: string): DwcpError {
 }
 
 /** A viewer takes its session from the source QEMU, which cannot send it once it is frozen. */
-function* awaitViewers(domain: Domain): Steps<void> {
+function* awaitSpiceHandover(domain: Domain): Steps<void> {
   const { clock } = domain.host;
-  const endUs = clock.nowUs() + VIEWERS_TIMEOUT_US;
-  for (; clock.nowUs() < endUs; yield* sleep(clock, VIEWERS_POLL_MS)) {
+  const endUs = clock.nowUs() + SPICE_HANDOVER_TIMEOUT_US;
+  for (; clock.nowUs() < endUs; yield* sleep(clock, SPICE_POLL_INTERVAL_MS)) {
     const spice = yield* tryCall((done) => domain.execute('query-spice', {}, done));
     if (!spice.ok || listOf(fieldsOf(spice.value)['channels']).length === 0) return;
   }

@@ -9,38 +9,38 @@ import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
 /** Without `undefineSource`, with which Confirm would also delete the TPM state. */
-export const SOURCE_FLAGS: number =
+export const SOURCE_MIGRATE_FLAGS: number =
   MIGRATE_FLAGS.live |
   MIGRATE_FLAGS.changeProtection |
   // dwcp checks and copies the disks itself.
   MIGRATE_FLAGS.unsafe;
 
 /** How long libvirtd gets before SIGKILL. One that has restarted waits for a frozen QEMU for ever. */
-const FROZEN_GRACE_MS = 1_000;
-const GRACE_MS = 15_000;
-const POLL_MS = 2;
+const FROZEN_SIGKILL_GRACE_MS = 1_000;
+const SIGKILL_GRACE_MS = 15_000;
+const END_POLL_INTERVAL_MS = 2;
 /** How long a stopped libvirtd is awaited. After that, the periodic look undefines the domain. */
 const UNDEFINE_TRIES = 300;
 const UNDEFINE_RETRY_MS = 100;
 
-type Request = (libvirt: LibvirtConnection, done: Completion<void>) => void;
+type LibvirtRequest = (libvirt: LibvirtConnection, done: Completion<void>) => void;
 
 /**
  * Kills QEMU. A migration's source is undefined too, but its NVRAM and TPM state stay. A domain that
  * is merely stopped stays defined, as after `virsh destroy`.
  */
-export function* remove(domain: Domain, isKnownSource = false): Steps<void> {
+export function* removeDomain(domain: Domain, isKnownSource = false): Steps<void> {
   const { host, id } = domain;
   const { incoming, outgoing } = domain.record;
   // An agent that has restarted since the freeze only kills the VM.
   const isSource = isKnownSource || (outgoing !== undefined && domain.isFrozen());
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
   // The other host has the snapshots then.
-  const isCopy = isArriving || domain.isFrozen();
+  const hasSnapshotsElsewhere = isArriving || domain.isFrozen();
   if (domain.process.isAlive()) yield* endQemu(domain, isArriving);
   // The name may belong to a newer QEMU by now.
   if (host.findQemu(id.name) === null) {
-    if (isCopy) host.snapshots.remove(id.uuid);
+    if (hasSnapshotsElsewhere) host.snapshots.remove(id.uuid);
     yield* endJob(host, id.name, domain.job);
     if (!isSource || (yield* undefine(domain))) host.notes.remove(id.name);
   }
@@ -50,34 +50,35 @@ export function* remove(domain: Domain, isKnownSource = false): Steps<void> {
 function* endQemu(domain: Domain, isArriving: boolean): Steps<void> {
   const { id, job, process, host } = domain;
   const isFrozen = process.isFrozen();
-  const request: Request = (libvirt, done) => {
-    if (isArriving) libvirt.finish(id.name, MIGRATE_FLAGS.live, true, done);
-    else if (isFrozen) libvirt.confirm(id, SOURCE_FLAGS, false, done);
+  const request: LibvirtRequest = (libvirt, done) => {
+    if (isArriving) libvirt.finishMigration(id.name, MIGRATE_FLAGS.live, true, done);
+    else if (isFrozen) libvirt.confirmMigration(id, SOURCE_MIGRATE_FLAGS, false, done);
     else libvirt.destroy(id, done);
   };
   let isAnswered = false;
-  const answered = (): void => {
+  const markAnswered = (): void => {
     isAnswered = true;
   };
-  if (job !== null && job.loss === null) request(job.connection, answered);
-  else domain.ask(request, answered);
-  const waitWhile = function* (holds: () => boolean, limitMs: number): Steps<void> {
+  if (job !== null && job.connectionLossError === null) request(job.connection, markAnswered);
+  else domain.ask(request, markAnswered);
+  const waitWhile = function* (shouldWait: () => boolean, limitMs: number): Steps<void> {
     const endUs = host.clock.nowUs() + limitMs * 1000;
-    while (!isAnswered && holds() && host.clock.nowUs() < endUs) yield* sleep(host.clock, POLL_MS);
+    while (!isAnswered && shouldWait() && host.clock.nowUs() < endUs)
+      yield* sleep(host.clock, END_POLL_INTERVAL_MS);
   };
-  if (isFrozen) yield* waitWhile(() => !process.isAskedToEnd(), FROZEN_GRACE_MS);
-  else yield* waitWhile(() => true, GRACE_MS);
+  if (isFrozen) yield* waitWhile(() => !process.hasPendingSigterm(), FROZEN_SIGKILL_GRACE_MS);
+  else yield* waitWhile(() => true, SIGKILL_GRACE_MS);
   yield* call<void>((done) => process.kill(done));
-  yield* waitWhile(() => true, GRACE_MS);
+  yield* waitWhile(() => true, SIGKILL_GRACE_MS);
 }
 
 /** Returns whether libvirtd no longer knows the domain. */
 function* undefine(domain: Domain): Steps<boolean> {
   const { id, host } = domain;
-  const isKnown = (libvirt: LibvirtConnection, done: Completion<unknown>): void =>
+  const lookUpDomain = (libvirt: LibvirtConnection, done: Completion<unknown>): void =>
     libvirt.lookup(id.name, done);
   // Undefining a domain that libvirtd still takes for active would make it delete the TPM state.
-  const undefineIfOff: Request = (libvirt, done) =>
+  const undefineIfOff: LibvirtRequest = (libvirt, done) =>
     libvirt.state(id, (stateOutcome) => {
       if (stateOutcome.ok && stateOutcome.value.state === 'off') libvirt.undefine(id, done);
       else done(stateOutcome.ok ? { ok: true, value: undefined } : stateOutcome);
@@ -85,8 +86,8 @@ function* undefine(domain: Domain): Steps<boolean> {
   for (let tries = 0; tries < UNDEFINE_TRIES && !domain.isDetached; tries++) {
     if (host.findQemu(id.name) !== null || domain.record.incoming?.isFinishing === false) break;
     yield* tryCall<void>((done) => domain.ask(undefineIfOff, done));
-    const isKnownOutcome = yield* tryCall((done) => domain.ask(isKnown, done));
-    if (isKnownOutcome.ok && isKnownOutcome.value === null) return true;
+    const lookupOutcome = yield* tryCall((done) => domain.ask(lookUpDomain, done));
+    if (lookupOutcome.ok && lookupOutcome.value === null) return true;
     yield* sleep(host.clock, UNDEFINE_RETRY_MS);
   }
   return false;

@@ -1,13 +1,17 @@
-/** Runs the two state machines that can resume a domain: `Reclaim` and `DomainArrival`. */
+/** Runs the two state machines that can resume a domain: `MigrationRollback` and `DomainArrival`. */
 import type { LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import { type DomainState, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { IncomingDomainRecord, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
-import type { OperationEffect, OperationInput, Start } from '../../protocols/libvirt/operations.ts';
-import { Reclaim } from '../../protocols/libvirt/reclaim.ts';
+import type {
+  OperationEffect,
+  OperationInput,
+  StartInput,
+} from '../../protocols/libvirt/operations.ts';
+import { MigrationRollback } from '../../protocols/libvirt/reclaim.ts';
 import { command, runCommands } from '../../protocols/vmm/dialogue.ts';
 import type { Machine } from '../../protocols/vmm/machine.ts';
-import { setCapabilities } from '../../protocols/vmm/settings.ts';
+import { setCapabilitiesCommand } from '../../protocols/vmm/settings.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { attempt, call, callCatching, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
@@ -22,7 +26,7 @@ const EXIT_POLLS_MAX = 100;
 
 export function reclaim(domain: Domain, record: OutgoingDomainRecord): Steps<void> {
   const { id, host } = domain;
-  return run(domain, new Reclaim(record.wasRunning), {
+  return runOperationMachine(domain, new MigrationRollback(record.wasRunning), {
     ...queryOperations(domain),
     thaw: synchronousOperation(domain, () => domain.thaw()),
     abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
@@ -42,7 +46,10 @@ function restoreSettings(
   { downtimeLimitMs }: OutgoingDomainRecord,
 ): Steps<unknown> {
   const limit = command('migrate-set-parameters', { 'downtime-limit': downtimeLimitMs });
-  return dialogueSteps(domain, runCommands(setCapabilities({ 'x-ignore-shared': false }), limit));
+  return dialogueSteps(
+    domain,
+    runCommands(setCapabilitiesCommand({ 'x-ignore-shared': false }), limit),
+  );
 }
 
 /** Call it only after the commit. */
@@ -53,24 +60,26 @@ export function completeArrival(
 ): Steps<void> {
   const { name } = domain.id;
   const flags = MIGRATE_FLAGS.live | (staysPaused ? MIGRATE_FLAGS.paused : 0);
-  return run(domain, new DomainArrival(name, record.isFinishing), {
+  return runOperationMachine(domain, new DomainArrival(name, record.isFinishing), {
     ...queryOperations(domain),
     noteFinishing: synchronousOperation(domain, () => {
-      const lossError = domain.exitError() ?? (domain.job?.loss ? jobLostError(name) : null);
+      const lossError =
+        domain.exitError() ?? (domain.job?.connectionLossError ? jobLostError(name) : null);
       if (lossError !== null) throw lossError;
       domain.updateRecord({ incoming: { ...record, isFinishing: true } });
     }),
     finish: (done) => {
       const { job } = domain;
-      if (job !== null && job.loss === null) return job.connection.finish(name, flags, false, done);
-      domain.ask<void>((libvirt, next) => libvirt.finish(name, flags, false, next), done);
+      if (job !== null && job.connectionLossError === null)
+        return job.connection.finishMigration(name, flags, false, done);
+      domain.ask<void>((libvirt, next) => libvirt.finishMigration(name, flags, false, next), done);
     },
-    settle: (done) => domain.run(settleArrival(domain, record), done),
+    settle: (done) => domain.run(persistArrivedDomain(domain, record), done),
   });
 }
 
 /** Makes an arrived domain persistent. After a failure it may be called again. */
-export function* settleArrival(domain: Domain, record: IncomingDomainRecord): Steps<void> {
+export function* persistArrivedDomain(domain: Domain, record: IncomingDomainRecord): Steps<void> {
   attempt(() =>
     domain.updateRecord({ incoming: { ...record, isFinishing: true, hasArrived: true } }),
   );
@@ -131,7 +140,7 @@ function synchronousOperation({ host }: Domain, work: () => void): Operation {
   };
 }
 
-function run<Name extends string>(
+function runOperationMachine<Name extends string>(
   { host }: Domain,
   machine: Machine<OperationInput<Name>, OperationEffect<Name>>,
   operations: Readonly<Record<Name, Operation>>,
@@ -143,7 +152,7 @@ function run<Name extends string>(
       callCatching(operations[tag], (outcome) => runner.send({ type: 'answer', tag, outcome }));
     };
     const dependencies = { machine, process: null, clock: host.clock, perform };
-    const runner = new MachineRunner<Name, Start, OperationEffect<Name>>(dependencies);
+    const runner = new MachineRunner<Name, StartInput, OperationEffect<Name>>(dependencies);
     runner.send({ type: 'start' });
   });
 }

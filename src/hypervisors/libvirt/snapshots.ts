@@ -7,7 +7,7 @@ import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
-import { readLaunch } from '../../protocols/libvirt/launch.ts';
+import { readDomainLaunch } from '../../protocols/libvirt/launch.ts';
 import {
   invalidSnapshotsError,
   snapshotForDestination,
@@ -38,7 +38,7 @@ export function* setSnapshotsAside(domain: Domain, snapshots: readonly Snapshot[
   // Children go first, so that libvirt gives none a new parent.
   for (const snapshot of [...snapshots].reverse())
     yield* call<void>((done) =>
-      domain.ask((libvirt, next) => libvirt.forgetSnapshot(id, snapshot, next), done),
+      domain.ask((libvirt, next) => libvirt.deleteSnapshotMetadata(id, snapshot, next), done),
     );
 }
 
@@ -81,13 +81,15 @@ export function packSnapshots(snapshots: readonly Snapshot[]): string | undefine
 }
 
 /** Compares only names: libvirt may reorder and reformat what it is given back. */
-export function matchDescribedSnapshots(snapshots: readonly Snapshot[], launch: Launch): boolean {
-  const namesOf = (all: readonly Snapshot[]): string =>
+export function matchesDescribedSnapshots(snapshots: readonly Snapshot[], launch: Launch): boolean {
+  const comparisonKeyOf = (all: readonly Snapshot[]): string =>
     all
       .map(({ kind, name }) => `${kind} ${name}`)
       .sort()
       .join('/');
-  return namesOf(snapshots) === namesOf(unpack(launch) as readonly Snapshot[]);
+  return (
+    comparisonKeyOf(snapshots) === comparisonKeyOf(unpackSnapshots(launch) as readonly Snapshot[])
+  );
 }
 
 /** The destination's check. It pauses after each snapshot, whose files are checked synchronously. */
@@ -95,21 +97,21 @@ export function* validateSnapshots(
   host: DomainHost,
   { name, launch }: GuestDescription,
 ): Steps<readonly Snapshot[]> {
-  const id = { name, uuid: readLaunch(launch).uuid };
+  const id = { name, uuid: readDomainLaunch(launch).uuid };
   const accepted: Snapshot[] = [];
-  for (const told of unpack(launch)) {
-    accepted.push(validateSnapshot(told, id, (domain) => host.checkXml(domain)));
+  for (const unvalidated of unpackSnapshots(launch)) {
+    accepted.push(validateSnapshot(unvalidated, id, (domain) => host.checkXml(domain)));
     yield* sleep(host.clock, 0);
   }
   return accepted;
 }
 
-function unpack({ snapshots }: Launch): readonly unknown[] {
+function unpackSnapshots({ snapshots }: Launch): readonly unknown[] {
   if (snapshots === undefined) return [];
   const limit = { maxOutputLength: UNPACKED_BYTES_MAX };
   const json = attempt(() => brotliDecompressSync(Buffer.from(String(snapshots), 'base64'), limit));
-  const told = json.ok && readJson(json.value.toString());
-  if (Array.isArray(told)) return told;
+  const unvalidated = json.ok && readJson(json.value.toString());
+  if (Array.isArray(unvalidated)) return unvalidated;
   throw invalidSnapshotsError();
 }
 

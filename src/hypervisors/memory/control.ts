@@ -8,10 +8,10 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 
 const REPLY_TIMEOUT_MS = 5_000;
 const CONNECT_TIMEOUT_MS = 30_000;
-const CONNECT_INTERVAL_MS = 5;
+const CONNECT_RETRY_INTERVAL_MS = 5;
 const LINE_BYTES_MAX = 4096;
 
-export interface GuestProcess {
+export interface GuestProcessInfo {
   readonly pid: number;
   readonly sizeBytes: number;
   /** Where the process has its memory mapped, in decimal: it may exceed 2^53. */
@@ -21,7 +21,7 @@ export interface GuestProcess {
   readonly isRunning: boolean;
 }
 
-export const descriptionSchema: z.ZodType<GuestProcess> = z.object({
+export const guestProcessSchema: z.ZodType<GuestProcessInfo> = z.object({
   pid: z.number().int().positive(),
   sizeBytes: z.number().int().positive(),
   address: z.string().regex(/^[0-9]+$/),
@@ -45,12 +45,12 @@ export const reportSchema: z.ZodType<GuestReport> = z.object({
   askedDirtyBytesPerSec: z.number().nonnegative(),
 });
 
-export const acknowledgedSchema: z.ZodType<{ readonly ok: true }> = z.object({
+export const okReplySchema: z.ZodType<{ readonly ok: true }> = z.object({
   ok: z.literal(true),
 });
 
 interface PendingReply {
-  readonly take: (line: string) => void;
+  readonly onReplyLine: (line: string) => void;
   readonly fail: (error: DwcpError) => void;
 }
 
@@ -58,7 +58,7 @@ export class GuestControl {
   readonly #socket: Socket;
   readonly #path: string;
   #pendingReplies: PendingReply[] = [];
-  #text = '';
+  #partialLine = '';
   #onClose: (() => void) | null = null;
   #isClosed = false;
 
@@ -85,14 +85,14 @@ export class GuestControl {
       return;
     }
     let answered = false;
-    const once: Completion<T> = (outcome) => {
+    const completeOnce: Completion<T> = (outcome) => {
       if (answered) return;
       answered = true;
       clearTimeout(timer);
       done(outcome);
     };
     const timer = setTimeout(() => {
-      once(
+      completeOnce(
         failed(
           new DwcpError(
             'ERR_DWCP_TIMEOUT',
@@ -105,8 +105,8 @@ export class GuestControl {
       );
     }, REPLY_TIMEOUT_MS);
     this.#pendingReplies.push({
-      fail: (error) => once(failed(error)),
-      take: (line) => once(parse(line, schema, command)),
+      fail: (error) => completeOnce(failed(error)),
+      onReplyLine: (line) => completeOnce(parseReply(line, schema, command)),
     });
     this.#socket.write(`${command}\n`);
   }
@@ -117,11 +117,11 @@ export class GuestControl {
   }
 
   #read(text: string): void {
-    this.#text += text;
-    const lines = this.#text.split('\n');
-    this.#text = lines.pop() ?? '';
-    for (const line of lines) this.#pendingReplies.shift()?.take(line);
-    if (this.#text.length > LINE_BYTES_MAX) this.#socket.destroy();
+    this.#partialLine += text;
+    const lines = this.#partialLine.split('\n');
+    this.#partialLine = lines.pop() ?? '';
+    for (const line of lines) this.#pendingReplies.shift()?.onReplyLine(line);
+    if (this.#partialLine.length > LINE_BYTES_MAX) this.#socket.destroy();
   }
 
   #handleClose(): void {
@@ -129,15 +129,15 @@ export class GuestControl {
     this.#isClosed = true;
     const waiting = this.#pendingReplies;
     this.#pendingReplies = [];
-    for (const one of waiting) one.fail(guestGoneError(this.#path));
+    for (const pendingReply of waiting) pendingReply.fail(guestGoneError(this.#path));
     this.#onClose?.();
   }
 }
 
-/** Retries until the guest listens, `isPossible` returns false, or the timeout passes. */
+/** Retries until the guest listens, `shouldRetry` returns false, or the timeout passes. */
 export function connectControl(
   path: string,
-  isPossible: () => boolean,
+  shouldRetry: () => boolean,
   done: Completion<GuestControl>,
 ): void {
   const deadlineMs = performance.now() + CONNECT_TIMEOUT_MS;
@@ -148,8 +148,8 @@ export function connectControl(
       done(succeeded(new GuestControl(socket, path)));
     });
     socket.once('error', (cause) => {
-      if (isPossible() && performance.now() < deadlineMs) {
-        setTimeout(attempt, CONNECT_INTERVAL_MS);
+      if (shouldRetry() && performance.now() < deadlineMs) {
+        setTimeout(attempt, CONNECT_RETRY_INTERVAL_MS);
       } else {
         done(failed(guestGoneError(path, cause)));
       }
@@ -158,7 +158,7 @@ export function connectControl(
   attempt();
 }
 
-function parse<T>(line: string, schema: z.ZodType<T>, command: string): Outcome<T> {
+function parseReply<T>(line: string, schema: z.ZodType<T>, command: string): Outcome<T> {
   let value: unknown;
   try {
     value = JSON.parse(line);

@@ -8,17 +8,17 @@ import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { HOST_RECORDS } from '../host-records.ts';
 import { identifyProcess } from '../process-control.ts';
-import { ifPresent, listRecordFiles, readRecordFile } from '../record-file.ts';
+import { listRecordFiles, readRecordFile, valueIfPresent } from '../record-file.ts';
 import { shortPath } from '../short-path.ts';
 import { allPids, commandLine } from '../vmm/find-process.ts';
-import { descriptionSchema, type GuestProcess } from './control.ts';
+import { type GuestProcessInfo, guestProcessSchema } from './control.ts';
 
 export interface GuestFile {
   readonly name: string;
   readonly pid: number;
   readonly startTicks: number;
   /** What the guest process reported about itself. Null until its first reply. */
-  readonly process: GuestProcess | null;
+  readonly process: GuestProcessInfo | null;
   /**
    * True once an agent has managed this guest as a VM. The clean-up of orphaned processes then
    * never kills it.
@@ -34,7 +34,7 @@ const schema: z.ZodType<GuestFile> = z.object({
   name: z.string(),
   pid: z.number().int().positive(),
   startTicks: z.number().int().nonnegative(),
-  process: descriptionSchema.nullable(),
+  process: guestProcessSchema.nullable(),
   isProtected: z.boolean().optional(),
 });
 
@@ -43,18 +43,20 @@ export function guestDirectory(dataDir: string): string {
 }
 
 export function writeGuestFile(socketPath: string, file: GuestFile): void {
-  HOST_RECORDS.write(pathOf(socketPath), `${JSON.stringify(file)}\n`);
+  HOST_RECORDS.write(pidFilePathOf(socketPath), `${JSON.stringify(file)}\n`);
 }
 
 /** Returns null for a missing or malformed file. */
 export function readGuestFile(socketPath: string): GuestFile | null {
-  return ifPresent(
-    readRecordFile(HOST_RECORDS, pathOf(socketPath), (text) => schema.parse(JSON.parse(text))),
+  return valueIfPresent(
+    readRecordFile(HOST_RECORDS, pidFilePathOf(socketPath), (text) =>
+      schema.parse(JSON.parse(text)),
+    ),
   );
 }
 
 export function removeGuestFiles(socketPath: string): void {
-  for (const path of [socketPath, pathOf(socketPath)]) {
+  for (const path of [socketPath, pidFilePathOf(socketPath)]) {
     try {
       unlinkSync(path);
     } catch {
@@ -77,7 +79,7 @@ export function listGuestFiles(dataDir: string): readonly FoundGuest[] {
  * Finds guests by their command line. Needed if an agent died after starting a guest but before
  * writing its file.
  */
-export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
+export function listUnrecordedGuests(dataDir: string): readonly FoundGuest[] {
   const directory = guestDirectory(dataDir);
   return allPids().flatMap((pid) => {
     const args = commandLine(pid);
@@ -93,6 +95,6 @@ export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
   });
 }
 
-function pathOf(socketPath: string): string {
+function pidFilePathOf(socketPath: string): string {
   return socketPath.replace(/\.sock$/, '.pid');
 }

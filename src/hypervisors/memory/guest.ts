@@ -28,7 +28,7 @@ export class MemoryGuest implements Guest {
   #onExit: (error: DwcpError | null) => void = () => {};
   #isKilled = false;
   #hasExited = false;
-  readonly #cleanUps: (() => void)[] = [];
+  readonly #detachCleanUps: (() => void)[] = [];
 
   constructor(process: MemoryProcess) {
     const { reference } = process;
@@ -53,7 +53,7 @@ export class MemoryGuest implements Guest {
 
   /** Registers a clean-up for `detach`, such as unmapping the guest's memory. */
   onDetach(cleanUp: () => void): void {
-    this.#cleanUps.push(cleanUp);
+    this.#detachCleanUps.push(cleanUp);
   }
 
   state(done: Completion<GuestState>): void {
@@ -123,7 +123,7 @@ export class MemoryGuest implements Guest {
 
   detach(): void {
     this.#process.disconnect();
-    for (const cleanUp of this.#cleanUps.splice(0)) cleanUp();
+    for (const cleanUp of this.#detachCleanUps.splice(0)) cleanUp();
   }
 
   #answer<T>(done: Completion<T>, value: T): void {

@@ -19,7 +19,7 @@ import {
 } from '../../ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
-import { listDigests, perPageRun } from '../../protocols/migration/digest-runs.ts';
+import { expandDigests, perPageRun } from '../../protocols/migration/digest-runs.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import type { MemoryGuest } from './guest.ts';
@@ -54,8 +54,8 @@ export class MemoryIncoming implements IncomingGuest {
    * of pages, and its key is the block's first page.
    */
   readonly #earlierDigests = new Map<number, Uint8Array>();
-  #table: DigestTable | null = null;
-  #isResumed = false;
+  #digestTable: DigestTable | null = null;
+  #hasVmResumed = false;
 
   constructor(guest: MemoryGuest, process: MemoryProcess, options: MemoryIncomingOptions) {
     this.#guest = guest;
@@ -70,13 +70,13 @@ export class MemoryIncoming implements IncomingGuest {
     this.#receiver = link.receivePages(
       { transferId, epoch, digestKey, region, isZeroCopy: true },
       (event) => {
-        if (!this.#isResumed && isOpen) options.onFailure(event.error);
+        if (!this.#hasVmResumed && isOpen) options.onFailure(event.error);
       },
     );
     this.#closeReceiver = () => {
       if (!isOpen) return;
       isOpen = false;
-      this.#table = null;
+      this.#digestTable = null;
       this.#receiver.close();
       region.close();
     };
@@ -109,7 +109,7 @@ export class MemoryIncoming implements IncomingGuest {
     const digests = this.#readReceivedDigests(firstPage, pageCount);
     this.#host.later(() => done(digests));
     const isLast = (firstPage + pageCount) * PAGE_BYTES >= this.#guest.description.memoryBytes;
-    if (isLast && this.#isResumed) this.#closeReceiver();
+    if (isLast && this.#hasVmResumed) this.#closeReceiver();
   }
 
   hashReceived(
@@ -137,12 +137,12 @@ export class MemoryIncoming implements IncomingGuest {
   /** The digests of the received pages. They are lost if the link closes before the first is read. */
   #readReceivedDigests(firstPage: number, pageCount: number): Outcome<Digests> {
     try {
-      this.#table ??= this.#receiver.digestTable();
-      const receivedDigests = this.#table(firstPage, pageCount);
+      this.#digestTable ??= this.#receiver.digestTable();
+      const receivedDigests = this.#digestTable(firstPage, pageCount);
       if (this.#earlierDigests.size === 0) return succeeded(receivedDigests);
-      const digests = listDigests(receivedDigests);
-      for (const [first, before] of this.#earlierDigests)
-        fillDigestGaps(digests, firstPage, before, first);
+      const digests = expandDigests(receivedDigests);
+      for (const [first, earlierDigests] of this.#earlierDigests)
+        fillDigestGaps(digests, firstPage, earlierDigests, first);
       return succeeded([perPageRun(digests)]);
     } catch (cause) {
       return failed(
@@ -159,7 +159,7 @@ export class MemoryIncoming implements IncomingGuest {
   }
 
   resume(done: Completion<Guest>): void {
-    this.#isResumed = true;
+    this.#hasVmResumed = true;
     this.#guest.unfence((outcome) => done(outcome.ok ? succeeded(this.#guest) : outcome));
   }
 
@@ -174,22 +174,22 @@ export class MemoryIncoming implements IncomingGuest {
 
 /**
  * Fills the gaps in `digests` after an interrupted migration has continued. A page that arrived
- * only before the interruption gets its digest from `before`, which covers the pages received then.
+ * only before the interruption gets its digest from `earlierDigests`, which covers the pages received then.
  */
 function fillDigestGaps(
   digests: Uint8Array,
   firstPage: number,
-  before: Uint8Array,
-  firstBefore: number,
+  earlierDigests: Uint8Array,
+  earlierFirstPage: number,
 ): void {
-  const shift = (firstPage - firstBefore) * PAGE_DIGEST_BYTES;
-  if (shift >= before.length || shift + digests.length <= 0) return;
+  const offsetBytes = (firstPage - earlierFirstPage) * PAGE_DIGEST_BYTES;
+  if (offsetBytes >= earlierDigests.length || offsetBytes + digests.length <= 0) return;
   for (let at = 0; at < digests.length; at += PAGE_DIGEST_BYTES) {
-    const from = at + shift;
-    if (from < 0 || from >= before.length) continue;
+    const from = at + offsetBytes;
+    if (from < 0 || from >= earlierDigests.length) continue;
     const digest = digests.subarray(at, at + PAGE_DIGEST_BYTES);
     if (digest.every((byte) => byte === NOT_RECEIVED_DIGEST_BYTE)) {
-      digests.set(before.subarray(from, from + PAGE_DIGEST_BYTES), at);
+      digests.set(earlierDigests.subarray(from, from + PAGE_DIGEST_BYTES), at);
     }
   }
 }

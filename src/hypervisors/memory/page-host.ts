@@ -9,7 +9,7 @@ import {
   scanDigests,
 } from '../../native.ts';
 import type { PageHost } from '../../ports/memory-process.ts';
-import { complete } from '../../util/promised.ts';
+import { completeFromPromise } from '../../util/promised.ts';
 
 export const nativePageHost: PageHost = {
   nowUs: () => performance.now() * 1000,
@@ -19,7 +19,7 @@ export const nativePageHost: PageHost = {
   digestPages: (region, firstPage, pageCount, key) =>
     digestPages(region, firstPage, pageCount, key, 'skip'),
   scanDigests: (region, firstPage, pageCount, key, done) =>
-    complete(() => scanDigests({ region }, firstPage, pageCount, key), done),
+    completeFromPromise(() => scanDigests({ region }, firstPage, pageCount, key), done),
   hashPages,
   removeEqualPages,
 };

@@ -5,11 +5,11 @@ import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
 import * as processControl from '../process-control.ts';
 import {
-  acknowledgedSchema,
   connectControl,
-  descriptionSchema,
   type GuestControl,
-  type GuestProcess,
+  type GuestProcessInfo,
+  guestProcessSchema,
+  okReplySchema,
   reportSchema,
 } from './control.ts';
 import { MemoryGuest } from './guest.ts';
@@ -20,10 +20,10 @@ import { nativePageHost } from './page-host.ts';
  * The built-in test VM (a "memory guest"), running as a real process rather than in the simulator.
  */
 export class NativeMemoryGuest extends MemoryGuest {
-  readonly process: GuestProcess;
+  readonly process: GuestProcessInfo;
   readonly control: GuestControl;
 
-  constructor(reference: GuestReference, process: GuestProcess, control: GuestControl) {
+  constructor(reference: GuestReference, process: GuestProcessInfo, control: GuestControl) {
     super(nativeProcess(reference, process, control));
     this.process = process;
     this.control = control;
@@ -32,7 +32,7 @@ export class NativeMemoryGuest extends MemoryGuest {
 
 function nativeProcess(
   reference: GuestReference,
-  process: GuestProcess,
+  process: GuestProcessInfo,
   control: GuestControl,
 ): MemoryProcess {
   const { pid, address, sizeBytes } = process;
@@ -42,7 +42,7 @@ function nativeProcess(
     architecture: globalThis.process.arch,
     host: nativePageHost,
     isRunning: (done) =>
-      control.ask('describe', descriptionSchema, (outcome) => {
+      control.ask('describe', guestProcessSchema, (outcome) => {
         done(outcome.ok ? succeeded(outcome.value.isRunning) : outcome);
       }),
     report: (done) =>
@@ -52,7 +52,7 @@ function nativeProcess(
         done(succeeded({ ...rest, longestGapMs: longestGapUs / 1000 }));
       }),
     command: (command, done) =>
-      control.ask(command, acknowledgedSchema, (outcome) => {
+      control.ask(command, okReplySchema, (outcome) => {
         done(outcome.ok ? succeeded(undefined) : outcome);
       }),
     isFrozen: () => processControl.allThreadsStopped(reference),
@@ -71,17 +71,21 @@ type ExpectedGuest = Pick<GuestReference, 'name' | 'socketPath'> & { readonly st
 /** Connects to a guest process. Fails with `ERR_DWCP_GUEST_UNKNOWN` if another process answers. */
 export function openGuest(
   reference: ExpectedGuest,
-  isPossible: () => boolean,
+  shouldRetry: () => boolean,
   done: Completion<NativeMemoryGuest>,
 ): void {
-  connectControl(reference.socketPath, isPossible, (connected) => {
+  connectControl(reference.socketPath, shouldRetry, (connected) => {
     if (!connected.ok) return done(connected);
     const control = connected.value;
-    control.ask('describe', descriptionSchema, (outcome) => {
+    control.ask('describe', guestProcessSchema, (outcome) => {
       const opened = outcome.ok
         ? outcomeOf(
             () =>
-              new NativeMemoryGuest(identify(reference, outcome.value.pid), outcome.value, control),
+              new NativeMemoryGuest(
+                verifiedReferenceOf(reference, outcome.value.pid),
+                outcome.value,
+                control,
+              ),
           )
         : outcome;
       if (!opened.ok) control.close();
@@ -90,7 +94,10 @@ export function openGuest(
   });
 }
 
-function identify({ name, socketPath, startTicks }: ExpectedGuest, pid: number): GuestReference {
+function verifiedReferenceOf(
+  { name, socketPath, startTicks }: ExpectedGuest,
+  pid: number,
+): GuestReference {
   const processIdentity = processControl.identifyProcess(pid);
   if (
     processIdentity !== null &&
@@ -110,7 +117,7 @@ function identify({ name, socketPath, startTicks }: ExpectedGuest, pid: number):
  */
 export function openFrozenGuest(
   reference: GuestReference,
-  process: GuestProcess,
+  process: GuestProcessInfo,
   done: Completion<NativeMemoryGuest>,
 ): void {
   connectControl(

@@ -1,15 +1,15 @@
 /** Reads and rewrites character devices, both as `-chardev` and in short forms such as `-serial file:PATH`. */
 import { type CommandOption, Settings } from '../vmm/command-line.ts';
 
-const SHORT_FORMS: ReadonlySet<string> = new Set(['serial', 'parallel', 'debugcon']);
+const SHORT_FORM_OPTIONS: ReadonlySet<string> = new Set(['serial', 'parallel', 'debugcon']);
 /** The prefix of a short form that shares its device with a monitor. */
-const WITH_MONITOR = /^mon:/;
+const MONITOR_PREFIX_PATTERN = /^mon:/;
 
 /** The settings of the option's character device. Null if it has none that reaches outside QEMU. */
 export function chardevOf({ name, value }: CommandOption): Settings | null {
   if (name === 'chardev') return Settings.read(value ?? '', 'backend');
-  if (!SHORT_FORMS.has(name)) return null;
-  const text = (value ?? '').replace(WITH_MONITOR, '');
+  if (!SHORT_FORM_OPTIONS.has(name)) return null;
+  const text = (value ?? '').replace(MONITOR_PREFIX_PATTERN, '');
   const [, kind = '', rest = ''] = /^(\w+):(.*)$/s.exec(text) ?? [];
   if (/^(?:file|pipe|pty)$/.test(kind)) return Settings.of({ backend: kind, path: rest }, false);
   if (kind === 'unix') return Settings.read(rest, 'path').with({ backend: 'socket' });
@@ -24,7 +24,7 @@ export function chardevOf({ name, value }: CommandOption): Settings | null {
 }
 
 /** `change` returns its argument to leave a device alone. A changed short form becomes a `-chardev`. */
-export function withChardevs(
+export function mapChardevs(
   options: readonly CommandOption[],
   change: (chardev: Settings) => Settings,
 ): readonly CommandOption[] {
@@ -37,11 +37,14 @@ export function withChardevs(
     // Keep the id that QEMU would have given the device.
     const earlierOptions = options.slice(0, at).filter((each) => each.name === name);
     const id = name === 'debugcon' ? name : `${name}${earlierOptions.length}`;
-    const isShared = WITH_MONITOR.test(value ?? '');
+    const isMuxedWithMonitor = MONITOR_PREFIX_PATTERN.test(value ?? '');
     return [
-      { name: 'chardev', value: String(changed.with({ id, mux: isShared ? 'on' : null })) },
+      {
+        name: 'chardev',
+        value: String(changed.with({ id, mux: isMuxedWithMonitor ? 'on' : null })),
+      },
       { name, value: `chardev:${id}` },
-      ...(isShared ? [{ name: 'monitor', value: `chardev:${id}` }] : []),
+      ...(isMuxedWithMonitor ? [{ name: 'monitor', value: `chardev:${id}` }] : []),
     ];
   });
 }

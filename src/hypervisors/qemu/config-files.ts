@@ -7,7 +7,7 @@ import { resolve } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../vmm/command-line.ts';
 
-const FILE_BYTES_MAX = 256 * 1024;
+const CONFIG_FILE_BYTES_MAX = 256 * 1024;
 
 /** The sections whose option has another name. */
 const OPTION_BY_SECTION: ReadonlyMap<string, string> = new Map([
@@ -23,7 +23,7 @@ const SECTIONS_NAMED_AS_OPTION: ReadonlySet<string> = new Set([
 ]);
 
 /** Throws `ERR_DWCP_UNSUPPORTED` if a file cannot be read, or has a section that no option expresses. */
-export function withConfigFiles(
+export function inlineConfigFiles(
   args: readonly string[],
   workingDirectory: string,
 ): readonly string[] {
@@ -32,15 +32,16 @@ export function withConfigFiles(
   const inlined = options.flatMap((option) => {
     if (option.name !== 'readconfig') return [option];
     const path = resolve(workingDirectory, option.value ?? '');
-    return configOptions(read(path), path);
+    return parseConfigFile(readConfigFile(path), path);
   });
   return writeCommandLine(inlined);
 }
 
 /** Errors give a line's number and never its text, because the agent may read more than QEMU could. */
-export function configOptions(text: string, path: string): readonly CommandOption[] {
+export function parseConfigFile(text: string, path: string): readonly CommandOption[] {
   const sections: { readonly name: string; readonly pairs: string[] }[] = [];
-  const pair = (key: string, value: string): string => `${key}=${value.replaceAll(',', ',,')}`;
+  const formatPair = (key: string, value: string): string =>
+    `${key}=${value.replaceAll(',', ',,')}`;
   for (const [index, line] of text.split('\n').entries()) {
     if (/^\s*(?:#|$)/.test(line)) continue;
     const [, group, id] = /^\[([\w-]+)(?:\s+"([^"]+)")?\]/.exec(line) ?? [];
@@ -50,9 +51,10 @@ export function configOptions(text: string, path: string): readonly CommandOptio
       group !== undefined &&
       (SECTIONS_NAMED_AS_OPTION.has(group) || OPTION_BY_SECTION.has(group))
     ) {
-      const pairs = id === undefined ? [] : [pair('id', id)];
+      const pairs = id === undefined ? [] : [formatPair('id', id)];
       sections.push({ name: OPTION_BY_SECTION.get(group) ?? group, pairs });
-    } else if (key !== undefined && section !== undefined) section.pairs.push(pair(key, value));
+    } else if (key !== undefined && section !== undefined)
+      section.pairs.push(formatPair(key, value));
     else
       throw unusableConfigError(
         path,
@@ -64,14 +66,17 @@ export function configOptions(text: string, path: string): readonly CommandOptio
   );
 }
 
-function read(path: string): string {
+function readConfigFile(path: string): string {
   try {
     const stat = statSync(path);
-    if (stat.isFile() && stat.size <= FILE_BYTES_MAX) return readFileSync(path, 'utf8');
+    if (stat.isFile() && stat.size <= CONFIG_FILE_BYTES_MAX) return readFileSync(path, 'utf8');
   } catch (cause) {
     throw unusableConfigError(path, `it cannot be read (${(cause as NodeJS.ErrnoException).code})`);
   }
-  throw unusableConfigError(path, `it is not a regular file of at most ${FILE_BYTES_MAX} bytes`);
+  throw unusableConfigError(
+    path,
+    `it is not a regular file of at most ${CONFIG_FILE_BYTES_MAX} bytes`,
+  );
 }
 
 function unusableConfigError(path: string, why: string): DwcpError {

@@ -10,13 +10,13 @@ import {
   Settings,
   writeCommandLine,
 } from '../vmm/command-line.ts';
-import { RUN_DIRECTORY } from '../vmm/run-directory.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
 
 const ARGUMENTS_MAX = 512;
 const ARGUMENT_BYTES_MAX = 4096;
 
 /** Options tied to one process. The destination's agent adds those that the destination QEMU needs. */
-const OWN_OPTIONS: ReadonlySet<string> = new Set([
+const PER_PROCESS_OPTIONS: ReadonlySet<string> = new Set([
   ...['S', 'daemonize', 's', 'no-shutdown'],
   ...['qmp', 'qmp-pretty', 'mon', 'monitor', 'incoming', 'pidfile', 'loadvm', 'gdb', 'L'],
   ...['D', 'd', 'trace', 'sandbox', 'run-with', 'runas', 'chroot', 'plugin'],
@@ -32,7 +32,7 @@ const TRANSLATED_OPTIONS: ReadonlyMap<string, CommandOption> = new Map([
 ]);
 
 /** Values that make QEMU run a program. The destination QEMU's sandbox forbids that as well. */
-const RUNS_PROGRAMS =
+const RUNS_PROGRAM_PATTERN =
   /(?:^|[,=-])(?:exec:|cmd:)|(?:^|,)(?:down)?script=(?!(?:no)?(?:,|$))|(?:^|,)helper=/;
 
 /**
@@ -45,7 +45,7 @@ export function portableArguments(args: readonly string[], runDirectory: string 
     const { name, value } = option;
     // Only a file that could not be read is still named. A migration tries again, or refuses.
     if (name === 'readconfig') return [option];
-    if (OWN_OPTIONS.has(name)) return TRANSLATED_OPTIONS.get(name) ?? [];
+    if (PER_PROCESS_OPTIONS.has(name)) return TRANSLATED_OPTIONS.get(name) ?? [];
     if (chardevMonitorOf(option) !== null) return [];
     const chardev = Settings.read(value ?? '', 'backend');
     // Drop the chardevs of monitors, except a multiplexed one, which devices such as a serial port
@@ -53,9 +53,9 @@ export function portableArguments(args: readonly string[], runDirectory: string 
     const isMonitor = monitors.has(chardev.get('id') ?? '') && !chardev.isOn('mux');
     return name === 'chardev' && isMonitor ? [] : [option];
   });
-  const written = writeCommandLine(portableOptions);
-  if (runDirectory === null) return written;
-  return written.map((arg) => arg.replaceAll(runDirectory, RUN_DIRECTORY));
+  const portableArgs = writeCommandLine(portableOptions);
+  if (runDirectory === null) return portableArgs;
+  return portableArgs.map((arg) => arg.replaceAll(runDirectory, RUN_DIRECTORY_PLACEHOLDER));
 }
 
 /** A monitor on a `-chardev`, in any of QEMU's three spellings. Null for every other option. */
@@ -118,7 +118,8 @@ export function checkPeerArguments(args: readonly string[]): readonly string[] {
   for (const [at, arg] of args.entries()) {
     const option = { name: optionName(args[at - 1] ?? ''), value: arg };
     const isMonitor = chardevMonitorOf(option) !== null;
-    if (!OWN_OPTIONS.has(optionName(arg)) && !RUNS_PROGRAMS.test(arg) && !isMonitor) continue;
+    if (!PER_PROCESS_OPTIONS.has(optionName(arg)) && !RUNS_PROGRAM_PATTERN.test(arg) && !isMonitor)
+      continue;
     throw invalidArgumentsError(
       `the destination does not accept the argument "${arg.slice(0, 80)}" from another host`,
     );

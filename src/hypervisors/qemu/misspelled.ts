@@ -6,7 +6,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { readCommandLine } from '../vmm/command-line.ts';
 
 /** Shorter names are left out, because many of them are a single letter apart. */
-const OPTIONS: readonly string[] = `
+const KNOWN_QEMU_OPTIONS: readonly string[] = `
 -preconfig accel acpitable action add-fd append audio audiodev blockdev cdrom chardev compat
 daemonize debugcon device dfilter display drive dump-vmstate enable-kvm enable-sync-profile fsdev
 full-screen global icount incoming initrd iscsi jitdump kernel loadvm machine mem-path
@@ -18,10 +18,10 @@ version virtfs watchdog-action win2k-hack xen-attach xen-domid xen-domid-restric
   .trim()
   .split(/\s+/);
 
-export function refuseMisspelled(args: readonly string[]): void {
+export function refuseMisspelledOptions(args: readonly string[]): void {
   for (const { name } of readCommandLine(args)) {
-    if (name.length < 5 || OPTIONS.includes(name)) continue;
-    const intendedOption = OPTIONS.find((option) => isOneTypoApart(name, option));
+    if (name.length < 5 || KNOWN_QEMU_OPTIONS.includes(name)) continue;
+    const intendedOption = KNOWN_QEMU_OPTIONS.find((option) => isOneTypoApart(name, option));
     if (intendedOption === undefined) continue;
     throw new DwcpError('ERR_DWCP_USAGE', `QEMU has no option -${name}`, {
       hint: `Did you mean -${intendedOption}?`,
@@ -31,9 +31,9 @@ export function refuseMisspelled(args: readonly string[]): void {
 
 /** One letter is missing, added, wrong or out of place. */
 function isOneTypoApart(one: string, other: string): boolean {
-  const shortened = (word: string): readonly string[] => [
+  const withOneLetterDeleted = (word: string): readonly string[] => [
     word,
     ...[...word].map((_, at) => word.slice(0, at) + word.slice(at + 1)),
   ];
-  return shortened(one).some((word) => shortened(other).includes(word));
+  return withOneLetterDeleted(one).some((word) => withOneLetterDeleted(other).includes(word));
 }

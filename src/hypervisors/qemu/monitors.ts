@@ -10,7 +10,7 @@ import { longPath } from '../short-path.ts';
 import { type CommandOption, Settings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';
 import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
-import { RUN_DIRECTORY } from '../vmm/run-directory.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
 import { chardevMonitorOf } from './launch-arguments.ts';
 
@@ -29,11 +29,11 @@ export const monitorsSchema: z.ZodType<readonly Monitor[]> = z
   .array(z.object({ path: z.string().max(4096), isControl: z.boolean() }))
   .max(MONITORS_MAX);
 
-/** The unix-socket monitors of a command line, except the agent's socket `own`. */
+/** The unix-socket monitors of a command line, except the agent's socket `agentSocketPath`. */
 export function readMonitors(
   options: readonly CommandOption[],
   workingDirectory: string,
-  own: string,
+  agentSocketPath: string,
 ): readonly Monitor[] {
   const sockets = new Map<string, string>();
   for (const { name, value } of options) {
@@ -45,15 +45,15 @@ export function readMonitors(
   const monitors = options.flatMap((option): readonly Monitor[] => {
     const path = socketOf(option, sockets);
     if (path === null) return [];
-    const isOurs = path.startsWith(RUN_DIRECTORY);
+    const isInRunDirectory = path.startsWith(RUN_DIRECTORY_PLACEHOLDER);
     return [
       {
-        path: isOurs ? path : resolveImagePath(path, workingDirectory),
-        isControl: isControl(option),
+        path: isInRunDirectory ? path : resolveImagePath(path, workingDirectory),
+        isControl: isQmpMonitorOption(option),
       },
     ];
   });
-  return monitors.filter(({ path }) => path !== own).slice(0, MONITORS_MAX);
+  return monitors.filter(({ path }) => path !== agentSocketPath).slice(0, MONITORS_MAX);
 }
 
 function socketOf(option: CommandOption, sockets: ReadonlyMap<string, string>): string | null {
@@ -66,7 +66,7 @@ function socketOf(option: CommandOption, sockets: ReadonlyMap<string, string>): 
   return /^unix:(.+)$/.exec(settings.get('path') ?? '')?.[1] ?? null;
 }
 
-function isControl(option: CommandOption): boolean {
+function isQmpMonitorOption(option: CommandOption): boolean {
   return chardevMonitorOf(option)?.isControl ?? option.name !== 'monitor';
 }
 
@@ -85,7 +85,7 @@ export function monitorArguments(monitors: readonly Monitor[]): readonly string[
     const socket = {
       backend: 'socket',
       id: `dwcp-monitor-${index}`,
-      path: destinationPath(monitor, index),
+      path: destinationSocketPath(monitor, index),
     };
     const chardev = Settings.of({ ...socket, server: 'on', wait: 'off' }, false);
     // Use `-qmp` or `-monitor`, which every QEMU accepts. `-mon` is deprecated since 11.1, and
@@ -95,21 +95,21 @@ export function monitorArguments(monitors: readonly Monitor[]): readonly string[
   });
 }
 
-/** The paths at which `placeMonitors` will put its links. */
-export function monitorPaths(monitors: readonly Monitor[]): readonly string[] {
+/** The paths at which `symlinkMonitorSockets` will put its links. */
+export function monitorLinkPaths(monitors: readonly Monitor[]): readonly string[] {
   return monitors.map(({ path }) => path).filter((path) => path.startsWith('/'));
 }
 
 /** The socket to which each of those paths will lead. */
-export function monitorSockets(
+export function monitorSocketsByLinkPath(
   monitors: readonly Monitor[],
   runDirectory: string,
 ): ReadonlyMap<string, string> {
-  const inRun = (monitor: Monitor, index: number): string =>
-    destinationPath(monitor, index).replace(RUN_DIRECTORY, runDirectory);
+  const socketInRunDirectory = (monitor: Monitor, index: number): string =>
+    destinationSocketPath(monitor, index).replace(RUN_DIRECTORY_PLACEHOLDER, runDirectory);
   return new Map(
     monitors.flatMap((monitor, index) =>
-      monitor.path.startsWith('/') ? [[monitor.path, inRun(monitor, index)]] : [],
+      monitor.path.startsWith('/') ? [[monitor.path, socketInRunDirectory(monitor, index)]] : [],
     ),
   );
 }
@@ -118,9 +118,9 @@ export function monitorSockets(
  * After the migration, symlinks the monitors' original paths to their new sockets. A file that is
  * not a socket is never replaced.
  */
-export function placeMonitors(monitors: readonly Monitor[], runDirectory: string): void {
-  for (const [path, target] of monitorSockets(monitors, runDirectory)) {
-    if (!existsSync(target) || !isFree(path)) continue;
+export function symlinkMonitorSockets(monitors: readonly Monitor[], runDirectory: string): void {
+  for (const [path, target] of monitorSocketsByLinkPath(monitors, runDirectory)) {
+    if (!existsSync(target) || !isAbsentOrSocket(path)) continue;
     try {
       rmSync(`${path}.new`, { force: true });
       symlinkSync(longPath(target), `${path}.new`);
@@ -132,11 +132,13 @@ export function placeMonitors(monitors: readonly Monitor[], runDirectory: string
   }
 }
 
-function destinationPath({ path }: Monitor, index: number): string {
-  return path.startsWith(RUN_DIRECTORY) ? path : join(RUN_DIRECTORY, `monitor-${index}`);
+function destinationSocketPath({ path }: Monitor, index: number): string {
+  return path.startsWith(RUN_DIRECTORY_PLACEHOLDER)
+    ? path
+    : join(RUN_DIRECTORY_PLACEHOLDER, `monitor-${index}`);
 }
 
-function isFree(path: string): boolean {
+function isAbsentOrSocket(path: string): boolean {
   // A dangling symlink counts as free, because a VM that migrated away leaves one behind.
   return statSync(path, { throwIfNoEntry: false })?.isSocket() ?? true;
 }

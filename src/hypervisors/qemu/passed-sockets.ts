@@ -12,14 +12,14 @@ import { descriptorOf } from '../../util/socket-descriptor.ts';
 import type { Qmp } from '../vmm/qmp.ts';
 
 /** Descriptors of one name replace each other, so QEMU keeps at most one that it did not use. */
-const NAME = 'dwcp-passed';
+const PASSED_FD_NAME = 'dwcp-passed';
 
 /** Wraps the answer to a command that has been sent, so that awaiting it does not wait for QEMU. */
 interface SentCommand {
   readonly answer: Promise<unknown>;
 }
 
-export class PassedSockets {
+export class SocketPassingQmp {
   readonly #runDirectory: string;
   #queueTail: Promise<unknown> = Promise.resolve();
   #incomingServer: Server | null = null;
@@ -46,7 +46,7 @@ export class PassedSockets {
       const socket = connect(path);
       await once(socket, 'connect');
       await passSocket(qmp, socket).finally(() => socket.destroy());
-      return { answer: askWithDescriptor(qmp, command, { ...args, uri: `fd:${NAME}` }) };
+      return { answer: askWithDescriptor(qmp, command, { ...args, uri: `fd:${PASSED_FD_NAME}` }) };
     }
     if (command === 'migrate-incoming' && path !== undefined) {
       await this.#awaitStream(qmp, path, args);
@@ -67,7 +67,7 @@ export class PassedSockets {
     this.#incomingServer = server;
     server.once('connection', (socket) => {
       this.close();
-      const uri = `fd:${NAME}`;
+      const uri = `fd:${PASSED_FD_NAME}`;
       passSocket(qmp, socket)
         .finally(() => socket.destroy())
         .then(() => qmp.ask('migrate-incoming', { ...args, uri }))
@@ -82,7 +82,7 @@ export class PassedSockets {
     const server = await this.#listen(this.#nbdPath());
     try {
       await passSocket(qmp, server).finally(() => server.close());
-      const addr = { type: 'fd', data: { str: NAME } };
+      const addr = { type: 'fd', data: { str: PASSED_FD_NAME } };
       return await askWithDescriptor(qmp, 'nbd-server-start', { addr });
     } catch (error) {
       this.#removeNbdSocket();
@@ -92,11 +92,11 @@ export class PassedSockets {
 
   /** Listens under a passing name, because closing a server removes the path that it was bound to. */
   async #listen(path: string): Promise<Server> {
-    const bound = join(this.#runDirectory, randomBytes(4).toString('hex'));
+    const temporaryPath = join(this.#runDirectory, randomBytes(4).toString('hex'));
     const server = createServer({ pauseOnConnect: true }).unref();
-    await once(server.listen(bound), 'listening');
+    await once(server.listen(temporaryPath), 'listening');
     try {
-      renameSync(bound, path);
+      renameSync(temporaryPath, path);
     } catch (error) {
       server.close();
       throw error;
@@ -115,7 +115,7 @@ export class PassedSockets {
 
 function passSocket(qmp: Qmp, socket: Socket | Server): Promise<unknown> {
   socket.on('error', () => {});
-  return qmp.giveConnection(NAME, { fd: () => descriptorOf(socket) });
+  return qmp.giveConnection(PASSED_FD_NAME, { fd: () => descriptorOf(socket) });
 }
 
 /** If QEMU refuses the command, it must close the descriptor, or the other end would wait for it. */
@@ -123,7 +123,7 @@ async function askWithDescriptor(qmp: Qmp, command: string, args: QmpArguments):
   try {
     return await qmp.ask(command, args);
   } catch (error) {
-    await qmp.ask('closefd', { fdname: NAME }).catch(() => {});
+    await qmp.ask('closefd', { fdname: PASSED_FD_NAME }).catch(() => {});
     throw error;
   }
 }

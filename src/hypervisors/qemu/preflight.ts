@@ -8,7 +8,7 @@ import type { QmpClient } from '../vmm/qmp.ts';
  * Refuses relative disk paths that no longer resolve. QEMU reopens its disks by name at the
  * switchover, and a daemonized QEMU has changed its working directory.
  */
-export async function checkNames(qmp: QmpClient, pid: number): Promise<void> {
+export async function checkRelativeDiskPaths(qmp: QmpClient, pid: number): Promise<void> {
   for (const { inserted } of await qmp.ask<
     readonly { readonly inserted?: { readonly file: string; readonly ro: boolean } }[]
   >('query-block')) {
@@ -23,7 +23,7 @@ export async function checkNames(qmp: QmpClient, pid: number): Promise<void> {
 }
 
 /** Refuses a VM with a running block job, which would crash QEMU at the switchover. */
-export async function checkJobs(qmp: QmpClient): Promise<void> {
+export async function refuseRunningBlockJobs(qmp: QmpClient): Promise<void> {
   const [job] =
     await qmp.ask<readonly { readonly device: string; readonly type: string }[]>(
       'query-block-jobs',

@@ -13,14 +13,14 @@ import type {
   Throttle,
 } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
-import { complete, toDwcpError, toPromise } from '../../util/promised.ts';
+import { completeFromPromise, toDwcpError, toPromise } from '../../util/promised.ts';
 import * as processControl from '../process-control.ts';
 import { ThreadThrottle } from '../thread-throttle.ts';
 import { processStorage } from '../vmm/handover/process-storage.ts';
 import { openQmp, stderrSuffix, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';
 import { removeRunDirectory } from '../vmm/run-directory.ts';
-import { PassedSockets } from './passed-sockets.ts';
+import { SocketPassingQmp } from './passed-sockets.ts';
 import { RunRecords } from './run-directory.ts';
 
 /**
@@ -36,23 +36,23 @@ export class RealQemuProcess implements QemuProcess {
   hasDeliveredAllEvents = false;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
-  readonly #listener: QmpListener = {
+  readonly #qmpListener: QmpListener = {
     onEvent: (event) => {
       for (const listener of [...this.#eventListeners]) listener(event);
     },
     onClose: ({ code, cause }) => {
       // After a failed write, Node closes the socket without reading the rest.
-      const isCutShort = (cause as NodeJS.ErrnoException | undefined)?.syscall === 'write';
-      this.hasDeliveredAllEvents = !isCutShort && code !== 'ERR_DWCP_PROTOCOL';
+      const mayHaveUnreadEvents = (cause as NodeJS.ErrnoException | undefined)?.syscall === 'write';
+      this.hasDeliveredAllEvents = !mayHaveUnreadEvents && code !== 'ERR_DWCP_PROTOCOL';
       this.#onDisconnected();
     },
   };
   readonly #throttle: ThreadThrottle;
   /** Null if QEMU can open the sockets in its run directory itself. */
-  readonly #passedSockets: PassedSockets | null;
-  #qmp: Promise<Qmp> | null;
-  /** The value of `#qmp`, once a command has gone through it. */
-  #open: Qmp | null = null;
+  readonly #passedSockets: SocketPassingQmp | null;
+  #qmpConnection: Promise<Qmp> | null;
+  /** The value of `#qmpConnection`, once a command has gone through it. */
+  #readyQmp: Qmp | null = null;
   #isDetached = false;
   #hasExited = false;
 
@@ -67,14 +67,14 @@ export class RealQemuProcess implements QemuProcess {
     this.storage = processStorage(reference);
     this.runDirectory = runDirectory;
     this.#throttle = new ThreadThrottle(reference.pid);
-    this.#passedSockets = needsPassedSockets ? new PassedSockets(runDirectory) : null;
-    qmp?.subscribe(this.#listener);
-    this.#qmp = qmp === null ? null : Promise.resolve(qmp);
+    this.#passedSockets = needsPassedSockets ? new SocketPassingQmp(runDirectory) : null;
+    qmp?.subscribe(this.#qmpListener);
+    this.#qmpConnection = qmp === null ? null : Promise.resolve(qmp);
   }
 
   /** The shared QMP connection. QEMU allows only one client, and a frozen QEMU answers no new connection. */
   qmp(): Promise<Qmp> {
-    if (this.#qmp !== null) return this.#qmp;
+    if (this.#qmpConnection !== null) return this.#qmpConnection;
     // QEMU accepts one client, so reconnecting would lock out whoever manages the VM next.
     if (this.#isDetached) {
       const what = `this agent no longer manages "${this.reference.name}"`;
@@ -84,23 +84,24 @@ export class RealQemuProcess implements QemuProcess {
         }),
       );
     }
-    const opening = openQmp({ path: this.reference.socketPath, ...this.#listener });
-    this.#qmp = opening;
+    const opening = openQmp({ path: this.reference.socketPath, ...this.#qmpListener });
+    this.#qmpConnection = opening;
     opening.catch(() => {
-      this.#qmp = null;
+      this.#qmpConnection = null;
     });
     return opening;
   }
 
   /** Writes the command at once if it can, so that `cont` waits for nothing else that the caller does. */
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
-    if (this.#open !== null) return this.#open.execute(command, args, done);
+    if (this.#readyQmp !== null) return this.#readyQmp.execute(command, args, done);
     const opening = this.qmp();
     opening.then(
       (qmp) => {
-        const passed = this.#passedSockets;
-        if (passed !== null) return complete(() => passed.ask(qmp, command, args), done);
-        if (this.#qmp === opening) this.#open = qmp;
+        const socketPasser = this.#passedSockets;
+        if (socketPasser !== null)
+          return completeFromPromise(() => socketPasser.ask(qmp, command, args), done);
+        if (this.#qmpConnection === opening) this.#readyQmp = qmp;
         qmp.execute(command, args, done);
       },
       (error: unknown) => done(failed(toDwcpError(error))),
@@ -108,7 +109,7 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   giveConnection(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
-    complete(async () => (await this.qmp()).giveConnection(name, connection), done);
+    completeFromPromise(async () => (await this.qmp()).giveConnection(name, connection), done);
   }
 
   onEvent(listener: (event: QmpEvent) => void): () => void {
@@ -156,7 +157,7 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   kill(done: Completion<void>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       await toPromise<void>((killed) => processControl.kill(this.reference, killed));
       this.#disconnect();
       removeRunDirectory(this.runDirectory);
@@ -182,12 +183,12 @@ export class RealQemuProcess implements QemuProcess {
 
   #disconnect(): void {
     this.#passedSockets?.close();
-    this.#qmp?.then(
+    this.#qmpConnection?.then(
       (qmp) => qmp.close(),
       () => {},
     );
-    this.#qmp = null;
-    this.#open = null;
+    this.#qmpConnection = null;
+    this.#readyQmp = null;
   }
 
   /**
@@ -197,13 +198,13 @@ export class RealQemuProcess implements QemuProcess {
    */
   #onDisconnected(): void {
     this.#passedSockets?.close();
-    this.#qmp = null;
-    this.#open = null;
+    this.#qmpConnection = null;
+    this.#readyQmp = null;
     const { name, pid } = this.reference;
     processControl.pollUntil(
       {
-        holds: () => !processControl.isAlive(this.reference),
-        isPossible: () => !this.#isDetached && !this.#hasExited,
+        isSatisfied: () => !processControl.isAlive(this.reference),
+        canStillSucceed: () => !this.#isDetached && !this.#hasExited,
       },
       {
         timeoutMs: EXIT_TIMEOUT_MS,

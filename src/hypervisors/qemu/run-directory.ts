@@ -8,8 +8,13 @@ import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { HOST_RECORDS, versionOf } from '../host-records.ts';
-import { ifPresent, listRecordFiles, type RecordRead, readRecordFile } from '../record-file.ts';
+import { fileChangeStampOf, HOST_RECORDS } from '../host-records.ts';
+import {
+  listRecordFiles,
+  type RecordRead,
+  readRecordFile,
+  valueIfPresent,
+} from '../record-file.ts';
 import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
 import { guestsDirectory } from '../vmm/run-directory.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
@@ -46,11 +51,11 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
   pidFile: z.string().optional(),
 });
 
-const RECORD = 'guest.json';
-const RELEASED = 'released.json';
-const PROTECTED = 'protected';
-export const PAUSE_CAUSE = 'standing';
-const SETTINGS = 'settings.json';
+const GUEST_RECORD_FILE = 'guest.json';
+const RELEASED_RECORD_FILE = 'released.json';
+const PROTECTED_MARKER_FILE = 'protected';
+export const PAUSE_CAUSE_FILE = 'standing';
+const SAVED_SETTINGS_FILE = 'settings.json';
 
 /** The records in one run directory. */
 export class RunRecords {
@@ -64,7 +69,7 @@ export class RunRecords {
 
   /** Absent for a QEMU that was started, but never became a guest. */
   guest(): RecordRead<QemuRecord> {
-    return this.#read(RECORD, parseRecord);
+    return this.#read(GUEST_RECORD_FILE, parseRecord);
   }
 
   /**
@@ -72,29 +77,29 @@ export class RunRecords {
    * which the process no longer shows.
    */
   released(): RecordRead<QemuRecord> {
-    return this.#read(RELEASED, parseRecord);
+    return this.#read(RELEASED_RECORD_FILE, parseRecord);
   }
 
   /** Only for records on the host's own file system. */
   guestVersion(): string {
-    return versionOf(this.#path(RECORD));
+    return fileChangeStampOf(this.#path(GUEST_RECORD_FILE));
   }
 
   writeGuest(record: QemuRecord): void {
-    this.#files.write(this.#path(RECORD), JSON.stringify(record));
+    this.#files.write(this.#path(GUEST_RECORD_FILE), JSON.stringify(record));
   }
 
   /** The directory holds QEMU's socket, so it stays while QEMU is alive. */
   release(): void {
-    this.#files.rename(this.#path(RECORD), this.#path(RELEASED));
+    this.#files.rename(this.#path(GUEST_RECORD_FILE), this.#path(RELEASED_RECORD_FILE));
   }
 
   undoRelease(): void {
-    this.#files.rename(this.#path(RELEASED), this.#path(RECORD));
+    this.#files.rename(this.#path(RELEASED_RECORD_FILE), this.#path(GUEST_RECORD_FILE));
   }
 
   protect(): void {
-    this.#files.write(this.#path(PROTECTED), '');
+    this.#files.write(this.#path(PROTECTED_MARKER_FILE), '');
   }
 
   /**
@@ -103,44 +108,44 @@ export class RunRecords {
    */
   describe(liveSocket: string | null): Omit<RunDirectory, 'destroy'> {
     const read = this.guest();
-    const socketPath = ifPresent(read)?.qmpPath ?? liveSocket;
-    const isMarked = [PROTECTED, RELEASED].some(
+    const socketPath = valueIfPresent(read)?.qmpPath ?? liveSocket;
+    const hasProtectionMarker = [PROTECTED_MARKER_FILE, RELEASED_RECORD_FILE].some(
       (name) => this.#read(name, String).type !== 'absent',
     );
     // An adopted QEMU has its socket elsewhere, and a failed read of its record may succeed later.
     // Damaged content is usual after a power loss.
     const mayBeAdopted = read.type === 'unreadable' && read.error.errno !== null;
-    return { socketPath, isProtected: liveSocket === null ? mayBeAdopted : isMarked };
+    return { socketPath, isProtected: liveSocket === null ? mayBeAdopted : hasProtectionMarker };
   }
 
   /** Older releases wrote no such record, and resumed every VM. */
   pauseCause(): PauseCause {
-    const read = this.#read(PAUSE_CAUSE, String);
+    const read = this.#read(PAUSE_CAUSE_FILE, String);
     if (read.type === 'absent') return 'stopped';
-    const cause = ifPresent(read);
+    const cause = valueIfPresent(read);
     // `moving` undoes only a pause that QEMU itself attributes to a migration.
     return cause === 'own' || cause === 'stopped' ? cause : 'moving';
   }
 
   recordPauseCause(cause: PauseCause): void {
     // Replacing a file can take milliseconds, and the switchover mostly repeats the same cause.
-    if (ifPresent(this.#read(PAUSE_CAUSE, String)) === cause) return;
-    this.#files.write(this.#path(PAUSE_CAUSE), cause);
+    if (valueIfPresent(this.#read(PAUSE_CAUSE_FILE, String)) === cause) return;
+    this.#files.write(this.#path(PAUSE_CAUSE_FILE), cause);
   }
 
   savedSettings(): SavedSettings | null {
-    const read = this.#read(SETTINGS, (text) =>
+    const read = this.#read(SAVED_SETTINGS_FILE, (text) =>
       settingsSchema.parse(JSON.parse(text), JITLESS_PARSE_OPTIONS),
     );
-    return read.type === 'unreadable' ? 'unknown' : ifPresent(read);
+    return read.type === 'unreadable' ? 'unknown' : valueIfPresent(read);
   }
 
   saveSettings(settings: SavedSettings): void {
-    this.#files.write(this.#path(SETTINGS), JSON.stringify(settings));
+    this.#files.write(this.#path(SAVED_SETTINGS_FILE), JSON.stringify(settings));
   }
 
   forgetSettings(): void {
-    this.#files.remove(this.#path(SETTINGS));
+    this.#files.remove(this.#path(SAVED_SETTINGS_FILE));
   }
 
   #read<T>(name: string, parse: (text: string) => T): RecordRead<T> {
@@ -179,14 +184,14 @@ export class QemuRecords {
 
   readable(): readonly RecordedQemu[] {
     return this.runs().flatMap((run) => {
-      const record = ifPresent(run.guest());
+      const record = valueIfPresent(run.guest());
       return record === null ? [] : { run, record };
     });
   }
 
   find(qmpPath: string, kind: 'guest' | 'released' = 'guest'): RecordedQemu | null {
     for (const run of this.runs()) {
-      const record = ifPresent(run[kind]());
+      const record = valueIfPresent(run[kind]());
       if (record?.qmpPath === qmpPath) return { run, record };
     }
     return null;

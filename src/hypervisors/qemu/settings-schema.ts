@@ -4,11 +4,12 @@ import type { MigrationSettings } from '../../ports/vmm/process.ts';
 
 export type { MigrationSettings };
 
-const SETTINGS_MAX = 256;
-const parameter = z.union([z.string().max(4096), z.number(), z.boolean()]);
-const isBounded = (values: object): boolean => Object.keys(values).length <= SETTINGS_MAX;
+const SETTING_COUNT_MAX = 256;
+const parameterValueSchema = z.union([z.string().max(4096), z.number(), z.boolean()]);
+const isWithinSettingsMax = (values: object): boolean =>
+  Object.keys(values).length <= SETTING_COUNT_MAX;
 
 export const settingsSchema: z.ZodType<MigrationSettings> = z.object({
-  capabilities: z.record(z.string(), z.boolean()).refine(isBounded),
-  parameters: z.record(z.string(), parameter).refine(isBounded),
+  capabilities: z.record(z.string(), z.boolean()).refine(isWithinSettingsMax),
+  parameters: z.record(z.string(), parameterValueSchema).refine(isWithinSettingsMax),
 });

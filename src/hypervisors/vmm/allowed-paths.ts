@@ -5,54 +5,66 @@
 
 import { closeSync, lstatSync, openSync, readSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { isInsideDirectories, pathRefusal, refusal } from '../../protocols/vmm/allow-list.ts';
+import {
+  isInsideDirectories,
+  pathNotAllowedError,
+  refusal,
+} from '../../protocols/vmm/allow-list.ts';
 import { QCOW2_HEAD_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 /** libvirt's own limit. */
-const CHAIN_LENGTH_MAX = 200;
+const BACKING_CHAIN_LENGTH_MAX = 200;
 
 export interface PathPolicy {
   readonly vm: string;
   /** The setting that lists the directories. */
-  readonly key: string;
+  readonly settingKey: string;
   /** Where images and their backing files may lie. */
   readonly directories: readonly string[];
   /** How to allow a file that cannot be checked. */
-  readonly override: string;
+  readonly overrideHint: string;
 }
 
-export function checkPath(path: string, { vm, key, directories, override }: PathPolicy): void {
-  if (!isInsideDirectories(path, directories)) throw pathRefusal(vm, path, key);
+export function checkPathAllowed(
+  path: string,
+  { vm, settingKey, directories, overrideHint }: PathPolicy,
+): void {
+  if (!isInsideDirectories(path, directories)) throw pathNotAllowedError(vm, path, settingKey);
   // Only this host's root writes to these, and their links lead anywhere.
   if (isInsideDirectories(path, ['/dev', '/usr']) && !isInsideDirectories(path, ['/dev/shm']))
     return;
   const target = resolveLinks(path);
   if (!isInsideDirectories(target, directories.map(resolveLinks)))
-    throw pathRefusal(vm, `${target}, by the link ${path}`, key);
+    throw pathNotAllowedError(vm, `${target}, by the link ${path}`, settingKey);
   const stats = statSync(target, { throwIfNoEntry: false });
   const isSpecial = stats?.isBlockDevice() || stats?.isCharacterDevice() || stats?.isFIFO();
   if (isSpecial && !isInsideDirectories(target, ['/dev']))
-    throw refusal(vm, `the special file ${path}`, override);
+    throw refusal(vm, `the special file ${path}`, overrideHint);
 }
 
-/** Checks the header of an image that is not raw, and with `follows` its backing files too. */
-export function checkImage(path: string, policy: PathPolicy, follows: boolean, depth = 0): void {
+/** Checks the header of an image that is not raw, and with `followsBackingChain` its backing files too. */
+export function checkImageLinks(
+  path: string,
+  policy: PathPolicy,
+  followsBackingChain: boolean,
+  depth = 0,
+): void {
   const links = readQcow2Links(readFileHead(path));
   if (links === null) return;
-  const problem = depth > CHAIN_LENGTH_MAX ? 'an endless backing chain' : links.problem;
+  const problem = depth > BACKING_CHAIN_LENGTH_MAX ? 'an endless backing chain' : links.problem;
   if (problem !== null)
-    throw refusal(policy.vm, `the image ${path} with ${problem}`, policy.override);
-  if (!follows || links.backingFile === null) return;
+    throw refusal(policy.vm, `the image ${path} with ${problem}`, policy.overrideHint);
+  if (!followsBackingChain || links.backingFile === null) return;
   const { backingFile, isBackingRaw } = links;
   const backingPath = backingFile.startsWith('/') ? backingFile : `${dirname(path)}/${backingFile}`;
   const backing = backingPath.split('/').includes('..') ? resolveLinks(backingPath) : backingPath;
-  checkPath(backing, policy);
-  if (!isBackingRaw) checkImage(backing, policy, true, depth + 1);
+  checkPathAllowed(backing, policy);
+  if (!isBackingRaw) checkImageLinks(backing, policy, true, depth + 1);
 }
 
 /** Runs checks, and turns a file that cannot be read into a refusal. */
-export function checkFiles(vm: string, checks: () => void): void {
+export function runFileChecks(vm: string, checks: () => void): void {
   try {
     checks();
   } catch (cause) {

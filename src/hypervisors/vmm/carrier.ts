@@ -19,14 +19,17 @@ export const POSTCOPY_WINDOW_BYTES: number = 2 * 2 ** 20;
  * Creates a carrier that sends QEMU's migration stream as it is. `defer` must run its argument
  * asynchronously.
  */
-export function passThrough(carried: CarrierOptions, defer: (run: () => void) => void): Carrier {
-  const { link, transferId, epoch, listenPath, windowBytes = WINDOW_BYTES, onFailure } = carried;
+export function passThroughCarrier(
+  options: CarrierOptions,
+  defer: (run: () => void) => void,
+): Carrier {
+  const { link, transferId, epoch, listenPath, windowBytes = WINDOW_BYTES, onFailure } = options;
   const onEvent = (event: ByteSendEvent): void => {
     if (event.type === 'failed') onFailure(event.error);
   };
   const sender = link.sendBytes({ transferId, epoch, listenPath, windowBytes }, onEvent);
   return {
-    ...unbuffered(defer),
+    ...unbufferedFlowControl(defer),
     counters: () => {
       const { wireBytes, ackedBytes } = sender.counters();
       return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
@@ -37,12 +40,12 @@ export function passThrough(carried: CarrierOptions, defer: (run: () => void) =>
 }
 
 /** Creates a carrier for a stream that QEMU writes to `connection` by itself. */
-export function overConnection(
+export function dedicatedCarrier(
   connection: DedicatedConnection,
   defer: (run: () => void) => void,
 ): Carrier {
   return {
-    ...unbuffered(defer),
+    ...unbufferedFlowControl(defer),
     counters: () => {
       const { ackedBytes } = connection.counters();
       return { pages: null, wireBytes: ackedBytes, ackedBytes, waitingBytes: 0 };
@@ -57,7 +60,7 @@ export function overConnection(
  * The stream is not buffered, so there is never a backlog to wait for: when the flow control window
  * is full, QEMU's writes block.
  */
-function unbuffered(
+function unbufferedFlowControl(
   defer: (run: () => void) => void,
 ): Omit<Carrier, 'counters' | 'writeReturn' | 'close'> {
   return { setReading: () => {}, whenDelivered: defer };

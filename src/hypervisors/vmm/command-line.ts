@@ -7,7 +7,7 @@ export interface CommandOption {
 }
 
 /** Options that take no value. Every other option takes exactly one value. */
-const FLAGS: ReadonlySet<string> = new Set([
+const VALUELESS_OPTIONS: ReadonlySet<string> = new Set([
   ...['h', 'help', 'version', 'S', 's', 'daemonize', 'no-shutdown', 'no-reboot', 'snapshot'],
   ...['enable-kvm', 'nodefaults', 'no-user-config', 'nographic', 'usb', 'preconfig'],
   ...['only-migratable', 'full-screen', 'no-acpi', 'no-hpet', 'no-fd-bootchk', 'mem-prealloc'],
@@ -24,7 +24,7 @@ export function readCommandLine(args: readonly string[]): readonly CommandOption
     if (!arg.startsWith('-')) options.push({ name: 'hda', value: arg });
     else {
       const name = arg.replace(/^--?/, '');
-      const value = FLAGS.has(name) ? null : (args[at + 1] ?? null);
+      const value = VALUELESS_OPTIONS.has(name) ? null : (args[at + 1] ?? null);
       options.push({ name, value });
       if (value !== null) at += 1;
     }
@@ -53,8 +53,8 @@ export class Settings {
     this.#isJson = isJson;
   }
 
-  /** `implied` is the key for a leading bare value, such as `driver` in `-device e1000`. */
-  static read(text: string, implied: string): Settings {
+  /** `impliedKey` is the key for a leading bare value, such as `driver` in `-device e1000`. */
+  static read(text: string, impliedKey: string): Settings {
     if (text.startsWith('{')) {
       try {
         return new Settings(Object.entries(JSON.parse(text) as object), true);
@@ -65,7 +65,7 @@ export class Settings {
     const pairs = splitAtCommas(text).map((part, index): Pair => {
       const at = part.indexOf('=');
       if (at >= 0) return [part.slice(0, at), part.slice(at + 1).replaceAll(',,', ',')];
-      return index === 0 ? [implied, part.replaceAll(',,', ',')] : [part, undefined];
+      return index === 0 ? [impliedKey, part.replaceAll(',,', ',')] : [part, undefined];
     });
     return new Settings(pairs, false);
   }

@@ -50,7 +50,7 @@ export interface MediumDefinition {
 
 /** The first difference between the source's VM and the destination's, as a phrase for an error. Null when equal. */
 export function differenceBetween(expected: VmDefinition, actual: VmDefinition): string | null {
-  const [sourceFacts, localFacts] = [factsOf(expected), factsOf(actual)];
+  const [sourceFacts, localFacts] = [comparableFactsOf(expected), comparableFactsOf(actual)];
   for (const [name, value] of sourceFacts) {
     const localValue = localFacts.get(name);
     if (localValue === undefined) return `${name} (${value}) is missing at the destination`;
@@ -68,21 +68,21 @@ export function differenceBetween(expected: VmDefinition, actual: VmDefinition):
  * Flattens a VM's definition into named values for comparison. The names appear in error messages,
  * so they use the operator's terms.
  */
-function factsOf(vm: VmDefinition): ReadonlyMap<string, string> {
+function comparableFactsOf(vm: VmDefinition): ReadonlyMap<string, string> {
   return new Map([
     ['the machine type', vm.machine],
     ['the CPU model', vm.cpuModel],
     ['the number of CPUs', String(vm.cpuCount)],
     ['the memory', `${vm.memoryBytes} bytes`],
-    ...vm.devices.map(({ path, type }) => [`device ${idOf(path)}`, type] as const),
+    ...vm.devices.map(({ path, type }) => [`device ${deviceIdOf(path)}`, type] as const),
     // Unattached drives are ignored, because QEMU's default drives vary by version.
     ...vm.drives
       .filter(({ device }) => device !== null)
-      .map(({ name, medium }) => [`drive ${idOf(name)}`, textOf(medium)] as const),
+      .map(({ name, medium }) => [`drive ${deviceIdOf(name)}`, describeMedium(medium)] as const),
   ]);
 }
 
-function textOf(medium: MediumDefinition | null): string {
+function describeMedium(medium: MediumDefinition | null): string {
   if (medium === null) return 'empty';
   const { file, format, isReadOnly, sizeBytes, backingFiles } = medium;
   const access = isReadOnly ? 'read-only' : 'writable';
@@ -91,7 +91,7 @@ function textOf(medium: MediumDefinition | null): string {
 }
 
 /** The device id in a path: `disk1` for `/machine/peripheral/disk1/virtio-backend`. Other paths stay unchanged. */
-export function idOf(path: string): string {
+export function deviceIdOf(path: string): string {
   return /^\/machine\/peripheral\/([^/]+)/.exec(path)?.[1] ?? path;
 }
 
@@ -127,7 +127,7 @@ export function asDefinition(value: unknown): VmDefinition | null {
   return checked.success ? checked.data : null;
 }
 
-const limitedDevice = z.strictObject({
+const sizeLimitedDeviceSchema = z.strictObject({
   driver: z.literal('raw'),
   size: z.union([z.string(), z.number()]),
   file: z.strictObject({ driver: z.literal('host_device'), filename: z.string() }),
@@ -140,7 +140,7 @@ const limitedDevice = z.strictObject({
 export function withoutSizeLimit(name: string): string {
   if (!name.startsWith('json:')) return name;
   try {
-    return limitedDevice.parse(JSON.parse(name.slice('json:'.length))).file.filename;
+    return sizeLimitedDeviceSchema.parse(JSON.parse(name.slice('json:'.length))).file.filename;
   } catch {
     return name;
   }

@@ -9,7 +9,7 @@ import { dialogueSteps } from './run-dialogue.ts';
 const POLL_MS = 100;
 const POLLS_MAX = 50;
 
-interface DirtyRate {
+interface DirtyRateReply {
   readonly status: string;
   readonly 'dirty-rate'?: number;
 }
@@ -25,7 +25,7 @@ export function* measureDirtyRate(
   );
   for (let polls = 0; polls < POLLS_MAX; polls += 1) {
     yield* sleep(clock, POLL_MS);
-    const answer = yield* dialogueSteps(process, runCommand<DirtyRate>('query-dirty-rate'));
+    const answer = yield* dialogueSteps(process, runCommand<DirtyRateReply>('query-dirty-rate'));
     if (answer.status !== 'measured') continue;
     // QEMU does not sample RAM smaller than 128 MiB, and reports -1 instead.
     const mibPerSec = answer['dirty-rate'] ?? -1;

@@ -19,7 +19,7 @@ import type {
 } from '../../ports/vmm/disk-parameters.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
-  BASES_MAX,
+  BACKING_FILES_MAX,
   COPIED_FORMATS,
   DISK_BYTES_MAX,
 } from '../../protocols/vmm/disks/copied-disks.ts';
@@ -28,29 +28,31 @@ import { JITLESS_PARSE_OPTIONS } from './parse-options.ts';
 
 export const NO_DISKS: DiskParameters = { copied: [], shared: [] };
 
-const path = z.string().startsWith('/').max(4096);
-const bytes = z.number().int().nonnegative();
-const format = z.enum(COPIED_FORMATS);
+const pathSchema = z.string().startsWith('/').max(4096);
+const byteCountSchema = z.number().int().nonnegative();
+const formatSchema = z.enum(COPIED_FORMATS);
 
-const copiedSchema: z.ZodType<CopiedDisk> = z.object({
+const copiedDiskSchema: z.ZodType<CopiedDisk> = z.object({
   name: z.string(),
-  format,
-  sizeBytes: bytes.max(DISK_BYTES_MAX),
-  usedBytes: bytes,
-  file: path,
+  format: formatSchema,
+  sizeBytes: byteCountSchema.max(DISK_BYTES_MAX),
+  usedBytes: byteCountSchema,
+  file: pathSchema,
   nodeName: z.string(),
-  topBytes: bytes,
-  clusterBytes: bytes.nullable(),
+  topBytes: byteCountSchema,
+  clusterBytes: byteCountSchema.nullable(),
   likeness: z.string().nullable(),
-  bases: z.array(z.object({ file: path, format, likeness: z.string() })).max(BASES_MAX),
+  bases: z
+    .array(z.object({ file: pathSchema, format: formatSchema, likeness: z.string() }))
+    .max(BACKING_FILES_MAX),
   recordedEpoch: z.number().nullable(),
-  target: path.nullable(),
+  target: pathSchema.nullable(),
   mayOverwrite: z.boolean(),
   layers: z.array(z.object({ file: z.string(), format: z.string() })).optional(),
 });
 
 const diskParametersSchema: z.ZodType<DiskParameters> = z.object({
-  copied: z.array(copiedSchema).max(DISKS_MAX),
+  copied: z.array(copiedDiskSchema).max(DISKS_MAX),
   shared: z.array(z.object({ file: z.string(), inode: z.string().nullable() })),
 });
 
@@ -60,7 +62,7 @@ export const secretSchema: z.ZodString = z
   .length(2 * DISK_SECRET_BYTES);
 
 const offerSchema: z.ZodType<DiskOffer> = z.object({
-  file: path,
+  file: pathSchema,
   holds: z.enum(['zeros', 'departure', 'unknown', 'medium']),
   isSurveyed: z.boolean(),
   secret: secretSchema,
@@ -78,9 +80,9 @@ export function readDiskParameters({
     launch?.['disks'] ?? NO_DISKS,
     JITLESS_PARSE_OPTIONS,
   );
-  const textOf = (all: readonly DiskDescription[]): string =>
+  const comparisonKeyOf = (all: readonly DiskDescription[]): string =>
     JSON.stringify(all.map(pickDiskDescription));
-  if (data !== undefined && textOf(data.copied) === textOf(disks)) return data;
+  if (data !== undefined && comparisonKeyOf(data.copied) === comparisonKeyOf(disks)) return data;
   throw new DwcpError(
     'ERR_DWCP_PROTOCOL',
     'the source sent an invalid description of the disks of the VM',
@@ -95,11 +97,11 @@ export function readDiskParameters({
  * what that image already contains. Throws if the destination runs an older release, which sends no
  * offers and has not checked the shared disks either.
  */
-export function readOffers(
+export function readDiskOffers(
   endpoint: IncomingEndpoint,
   diskParameters: DiskParameters,
 ): readonly DiskOffer[] {
-  if (!concernsDestination(diskParameters)) return [];
+  if (!needsDestinationCheck(diskParameters)) return [];
   const { data } = z
     .array(offerSchema)
     .length(diskParameters.copied.length)
@@ -116,11 +118,11 @@ export function readOffers(
  */
 export function readOutgoingDisks(options: OutgoingOptions): readonly OutgoingDisk[] {
   const diskParameters = readDiskParameters(options);
-  const offers = readOffers(options.endpoint, diskParameters);
+  const offers = readDiskOffers(options.endpoint, diskParameters);
   return diskParameters.copied.map((disk, index) => ({ disk, offer: offers[index] as DiskOffer }));
 }
 
-export function concernsDestination({ copied, shared }: DiskParameters): boolean {
+export function needsDestinationCheck({ copied, shared }: DiskParameters): boolean {
   return copied.length > 0 || shared.some(({ inode }) => inode !== null);
 }
 

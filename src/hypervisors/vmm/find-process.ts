@@ -6,7 +6,7 @@ import { readOrNull } from '../failed-reads.ts';
 
 /** A process's command-line arguments; empty if the process is gone. */
 export function commandLine(pid: number): readonly string[] {
-  return textOrThrow(`/proc/${pid}/cmdline`).split('\0').slice(0, -1);
+  return readTextIfPresent(`/proc/${pid}/cmdline`).split('\0').slice(0, -1);
 }
 
 /**
@@ -14,14 +14,18 @@ export function commandLine(pid: number): readonly string[] {
  * directory, so `PWD` from its environment is used.
  */
 export function workingDirectoryOf(pid: number): string {
-  const workingDirectory = linkOf(`/proc/${pid}/cwd`);
+  const workingDirectory = linkTargetOf(`/proc/${pid}/cwd`);
   if (!commandLine(pid).some((arg) => /^--?daemonize$/.test(arg))) return workingDirectory;
-  return /(?:^|\0)PWD=([^\0]+)/.exec(textOrThrow(`/proc/${pid}/environ`))?.[1] ?? workingDirectory;
+  return (
+    /(?:^|\0)PWD=([^\0]+)/.exec(readTextIfPresent(`/proc/${pid}/environ`))?.[1] ?? workingDirectory
+  );
 }
 
 /** The processes that have exactly this argument on their command line. */
-export function processesWith(arg: string): readonly number[] {
-  return allPids().filter((pid) => textOrThrow(`/proc/${pid}/cmdline`).split('\0').includes(arg));
+export function pidsWithArgument(arg: string): readonly number[] {
+  return allPids().filter((pid) =>
+    readTextIfPresent(`/proc/${pid}/cmdline`).split('\0').includes(arg),
+  );
 }
 
 /**
@@ -29,15 +33,15 @@ export function processesWith(arg: string): readonly number[] {
  * kernel lists a socket under the path that was bound, which may be relative or go through a
  * symlink.
  */
-export function socketOwner(path: string): number | null {
+export function socketListenerPid(path: string): number | null {
   const file = realPath(path);
   const names = [basename(path), basename(file)];
   const matchingSockets = listeningSockets().filter(({ name }) => names.includes(basename(name)));
   if (matchingSockets.length === 0) return null;
   for (const pid of allPids()) {
     const links = descriptorLinks(pid);
-    const own = matchingSockets.filter(({ link }) => links.includes(link));
-    if (own.some(({ name }) => realPath(resolve(workingDirectoryOf(pid), name)) === file))
+    const ownSockets = matchingSockets.filter(({ link }) => links.includes(link));
+    if (ownSockets.some(({ name }) => realPath(resolve(workingDirectoryOf(pid), name)) === file))
       return pid;
   }
   return null;
@@ -55,7 +59,7 @@ export function isListening(path: string): boolean {
 export function descriptorLinks(pid: number): readonly string[] {
   const workingDirectory = `/proc/${pid}/fd`;
   return (readOrNull(() => readdirSync(workingDirectory)) ?? []).map((fd) =>
-    linkOf(`${workingDirectory}/${fd}`),
+    linkTargetOf(`${workingDirectory}/${fd}`),
   );
 }
 
@@ -88,7 +92,7 @@ export function allPids(): readonly number[] {
 }
 
 /** Reads a text file. Returns an empty string if it cannot be read. */
-export function textOf(path: string): string {
+export function readTextOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch {
@@ -97,11 +101,11 @@ export function textOf(path: string): string {
 }
 
 /** Like {@link textOf}, for a caller that takes an empty string to mean that nothing is there. */
-export function textOrThrow(path: string): string {
+export function readTextIfPresent(path: string): string {
   return readOrNull(() => readFileSync(path, 'utf8')) ?? '';
 }
 
 /** Empty if `path` is no link, such as a descriptor that was closed meanwhile. */
-export function linkOf(path: string): string {
+export function linkTargetOf(path: string): string {
   return readOrNull(() => readlinkSync(path)) ?? '';
 }

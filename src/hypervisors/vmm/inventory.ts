@@ -34,7 +34,7 @@ interface QomProperty {
 }
 
 /** The containers of user-created devices, with and without an id. */
-const PERIPHERALS = ['/machine/peripheral', '/machine/peripheral-anon'];
+const PERIPHERAL_CONTAINERS = ['/machine/peripheral', '/machine/peripheral-anon'];
 
 /**
  * Reads the VM's definition. Relative paths resolve against QEMU's working directory, which the
@@ -51,10 +51,10 @@ export async function readDefinition(
     readDrives(qmp, workingDirectory),
     readDevices(qmp),
   ]);
-  const first = cpus[0]?.['qom-path'] ?? '';
+  const firstCpuPath = cpus[0]?.['qom-path'] ?? '';
   return {
     machine: machine.replace(/-machine$/, ''),
-    cpuModel: await qmp.ask<string>('qom-get', { path: first, property: 'type' }),
+    cpuModel: await qmp.ask<string>('qom-get', { path: firstCpuPath, property: 'type' }),
     cpuCount: cpus.length,
     memoryBytes: memory['base-memory'],
     devices,
@@ -63,7 +63,7 @@ export async function readDefinition(
 }
 
 export async function readDevices(qmp: QmpClient): Promise<readonly DeviceDefinition[]> {
-  return (await Promise.all(PERIPHERALS.map((path) => childrenOf(qmp, path)))).flat();
+  return (await Promise.all(PERIPHERAL_CONTAINERS.map((path) => qomChildrenOf(qmp, path)))).flat();
 }
 
 export async function readDrives(
@@ -78,7 +78,7 @@ export function parseDrives(answer: unknown, workingDirectory: string): readonly
   return (answer as readonly BlockInfo[]).map((block) => driveOf(block, workingDirectory));
 }
 
-export async function childrenOf(
+export async function qomChildrenOf(
   qmp: QmpClient,
   path: string,
 ): Promise<readonly DeviceDefinition[]> {
@@ -91,12 +91,12 @@ export async function childrenOf(
 
 function driveOf(block: BlockInfo, workingDirectory: string): DriveDefinition {
   const { removable, inserted } = block;
-  const device = pathOf(block.qdev ?? null);
-  const shared = { name: block.device || (device ?? ''), device, isRemovable: removable };
-  if (inserted === undefined) return { ...shared, medium: null };
+  const device = qomPathOf(block.qdev ?? null);
+  const commonFields = { name: block.device || (device ?? ''), device, isRemovable: removable };
+  if (inserted === undefined) return { ...commonFields, medium: null };
   const { file, drv, ro, image } = inserted;
   return {
-    ...shared,
+    ...commonFields,
     medium: {
       file: resolveImagePath(withoutSizeLimit(file), workingDirectory),
       format: drv,
@@ -110,7 +110,7 @@ function driveOf(block: BlockInfo, workingDirectory: string): DriveDefinition {
 }
 
 /** QEMU reports some devices by id instead of by path. */
-function pathOf(device: string | null): string | null {
+function qomPathOf(device: string | null): string | null {
   return device === null || device.startsWith('/') ? device : `/machine/peripheral/${device}`;
 }
 

@@ -4,11 +4,11 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
-import { type OnProgress, PROGRESS_MS_MAX } from '../../ports/vmm/progress.ts';
+import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../../ports/vmm/progress.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { attempt } from '../../util/steps.ts';
-import { leaveOurGroup } from '../control-group.ts';
+import { moveOutOfAgentCgroup } from '../control-group.ts';
 import {
   identifyProcess,
   isAlive,
@@ -19,7 +19,7 @@ import {
 import { type OverdueReason, watchProgress } from '../process-progress.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
 import { listenForReady } from './ready.ts';
-import { RUN_DIRECTORY } from './run-directory.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from './run-directory.ts';
 
 export interface RunningQemu {
   readonly process: ProcessIdentity;
@@ -40,11 +40,11 @@ const LOG_BYTES_SHOWN = 800;
  */
 const EXEC_GATE_COMMAND = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
 /** The exit statuses of a shell whose program is not executable, or missing. */
-const CANNOT_RUN = [126, 127];
+const CANNOT_RUN_EXIT_CODES = [126, 127];
 
 /**
  * Resolves once it is safe to connect to QEMU. `@RUN@` in `args` stands for `runDirectory`.
- * `workingDirectory` becomes the working directory if it exists on this host. The `inherited` descriptors are
+ * `workingDirectory` becomes the working directory if it exists on this host. The `inheritedFds` descriptors are
  * numbered from 3. Rejects with `ERR_DWCP_QEMU_MISSING`, or with `ERR_DWCP_GUEST_FAILED` and the
  * tail of QEMU's log.
  */
@@ -53,56 +53,70 @@ export async function launchQemu(
   args: readonly string[],
   runDirectory: string,
   workingDirectory: string = '',
-  inherited: readonly number[] = [],
+  inheritedFds: readonly number[] = [],
   onProgress?: OnProgress,
 ): Promise<RunningQemu> {
   mkdirSync(runDirectory, { recursive: true, mode: 0o700 });
   const qmpPath = join(runDirectory, 'qmp');
-  const placed = args.map((arg) => arg.replaceAll(RUN_DIRECTORY, runDirectory));
-  const ready = await listenForReady(qmpPath).catch((cause: unknown) => {
+  const expandedArgs = args.map((arg) => arg.replaceAll(RUN_DIRECTORY_PLACEHOLDER, runDirectory));
+  const readyMonitor = await listenForReady(qmpPath).catch((cause: unknown) => {
     const what = `QEMU did not start: cannot create a socket in ${runDirectory}: ${cause}`;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'Check the free space and permissions of the data directory.',
       cause,
     });
   });
-  const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
-  const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
-  const start = { command, env: qemu.env, runDirectory, workingDirectory, inherited, onProgress };
-  return { process: await spawnUntil(ready.answered, start).finally(ready.close), qmpPath };
+  const qmp = ['-qmp', qmpArgument(runDirectory), ...readyMonitor.args];
+  const command = [qemu.binary, ...qemu.args, ...expandedArgs, ...qmp];
+  const start = {
+    command,
+    env: qemu.env,
+    runDirectory,
+    workingDirectory,
+    inheritedFds,
+    onProgress,
+  };
+  return {
+    process: await spawnUntilReady(readyMonitor.answered, start).finally(readyMonitor.close),
+    qmpPath,
+  };
 }
 
-interface Start {
+interface SpawnParameters {
   readonly command: readonly string[];
   readonly env: QemuBinary['env'];
   readonly runDirectory: string;
   readonly workingDirectory: string;
-  readonly inherited: readonly number[];
+  readonly inheritedFds: readonly number[];
   readonly onProgress: OnProgress | undefined;
 }
 
 /**
- * Starts QEMU and resolves with its identity once `isReady` has resolved. If the start fails, the
+ * Starts QEMU and resolves with its identity once `whenReady` has resolved. If the start fails, the
  * process is killed.
  */
-async function spawnUntil(isReady: Promise<void>, start: Start): Promise<ProcessIdentity> {
-  const { command, env, runDirectory, workingDirectory, inherited } = start;
-  const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
-  const isGated = command.some((arg) => arg.includes('prealloc'));
-  const [program = '', ...args] = isGated ? [...EXEC_GATE_COMMAND, ...command] : command;
+async function spawnUntilReady(
+  whenReady: Promise<void>,
+  start: SpawnParameters,
+): Promise<ProcessIdentity> {
+  const { command, env, runDirectory, workingDirectory, inheritedFds } = start;
+  const logFd = openSync(join(runDirectory, 'log'), 'w', 0o600);
+  const usesExecGate = command.some((arg) => arg.includes('prealloc'));
+  const [program = '', ...args] = usesExecGate ? [...EXEC_GATE_COMMAND, ...command] : command;
   const child = spawn(program, args, {
     detached: true,
     ...(existsSync(workingDirectory) ? { cwd: workingDirectory } : {}),
-    stdio: [isGated ? 'pipe' : 'ignore', log, log, ...inherited],
+    stdio: [usesExecGate ? 'pipe' : 'ignore', logFd, logFd, ...inheritedFds],
     env: { ...process.env, ...env },
   });
-  closeSync(log);
+  closeSync(logFd);
   child.unref();
   const abandon = (): void => void child.kill('SIGKILL');
   const isExited = (): boolean => child.exitCode !== null || child.signalCode !== null;
   let endWatch = (): void => {};
   const failure = new Promise<DwcpError>((resolve) => {
-    const missing = (cause: Error): void => resolve(qemuMissingError(command[0] ?? '', cause));
+    const reportMissingBinary = (cause: Error): void =>
+      resolve(qemuMissingError(command[0] ?? '', cause));
     endWatch = watchProgress({
       pid: () => child.pid ?? null,
       onProgress: ({ pid }) => start.onProgress?.({ pid, abandon }),
@@ -111,9 +125,10 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<Process
         onOverdue: (why) => resolve(startTimeoutError(why, runDirectory)),
       },
     });
-    child.on('error', missing);
+    child.on('error', reportMissingBinary);
     child.on('exit', (status, signal) => {
-      if (isGated && CANNOT_RUN.includes(status ?? 0)) missing(new Error(stderrTail(runDirectory)));
+      if (usesExecGate && CANNOT_RUN_EXIT_CODES.includes(status ?? 0))
+        reportMissingBinary(new Error(stderrTail(runDirectory)));
       else
         resolve(
           signal === 'SIGKILL'
@@ -123,10 +138,10 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<Process
     });
   });
   const { pid } = child;
-  if (pid !== undefined) await new Promise<void>((resolve) => leaveOurGroup(pid, resolve));
+  if (pid !== undefined) await new Promise<void>((resolve) => moveOutOfAgentCgroup(pid, resolve));
   // Ignore write errors: if the waiting shell died, its exit reports that.
   child.stdin?.on('error', () => {}).end('\n');
-  const error = await Promise.race([isReady, failure]);
+  const error = await Promise.race([whenReady, failure]);
   endWatch();
   try {
     const processIdentity = error ? null : identifyProcess(pid ?? 0);
@@ -157,7 +172,7 @@ function startTimeoutError(why: OverdueReason, runDirectory: string): DwcpError 
           'In that time it used no processor time and took no memory, so it was waiting: probably for storage, or for the other end of a socket or pipe.',
         ]
       : [
-          `it was still busy after ${PROGRESS_MS_MAX / 60_000} minutes, which is the limit`,
+          `it was still busy after ${SLOW_PROCESS_WAIT_MS_MAX / 60_000} minutes, which is the limit`,
           'If it preallocates its RAM, give the memory backend more prealloc-threads, or huge pages.',
         ];
   const message = `QEMU did not start, and was killed because ${what}${stderrSuffix(runDirectory)}`;
@@ -176,7 +191,7 @@ export async function earlyExitError(
   process: ProcessIdentity,
   runDirectory: string,
 ): Promise<DwcpError | null> {
-  const condition = { holds: () => !isAlive(process), isPossible: () => true };
+  const condition = { isSatisfied: () => !isAlive(process), canStillSucceed: () => true };
   const limits = { timeoutMs: EXIT_TIMEOUT_MS, timeoutMessage: 'it lives' };
   const hasEnded = await toPromise<void>((done) => pollUntil(condition, limits, done)).then(
     () => true,

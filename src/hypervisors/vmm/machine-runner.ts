@@ -27,7 +27,7 @@ const PROCESS_EFFECTS: ReadonlySet<string> = new Set<ProcessEffect<string>['type
 
 export class MachineRunner<Tag, Input, Effect extends { readonly type: string }> {
   readonly #dependencies: RunnerDependencies<Tag, Input, Effect>;
-  readonly #inputs: (Input | ProcessInput<Tag>)[] = [];
+  readonly #queuedInputs: (Input | ProcessInput<Tag>)[] = [];
   readonly #timers = new Map<Tag, Timer>();
   #currentProcess: Process | null;
   #unsubscribers: readonly (() => void)[] = [];
@@ -67,11 +67,15 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
    * until all of those effects have been performed.
    */
   send(input: Input | ProcessInput<Tag>): void {
-    this.#inputs.push(input);
+    this.#queuedInputs.push(input);
     if (this.#isStepping) return;
     this.#isStepping = true;
     try {
-      for (let next = this.#inputs.shift(); next !== undefined; next = this.#inputs.shift()) {
+      for (
+        let next = this.#queuedInputs.shift();
+        next !== undefined;
+        next = this.#queuedInputs.shift()
+      ) {
         for (const effect of this.#dependencies.machine.step(next)) {
           if (isProcessEffect<Tag>(effect)) this.#perform(effect);
           else this.#dependencies.perform(effect);

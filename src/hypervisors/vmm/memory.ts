@@ -6,7 +6,7 @@ import { withFile } from '../image-files.ts';
 
 export const PAGE_BYTES = 4096;
 /** The unit of `st_blocks`. */
-const BLOCK_BYTES = 512;
+const STAT_BLOCK_BYTES = 512;
 
 /** A file that QEMU maps whole, shared and writable. */
 export interface MappedFile {
@@ -20,7 +20,7 @@ export interface MappedFile {
 }
 
 /** The bytes allocated in a QEMU's shared RAM files. 0 when the RAM is private or the process is gone. */
-export function filledBytes(pid: number, root: string = '/'): number {
+export function allocatedSharedRamBytes(pid: number, root: string = '/'): number {
   try {
     return allocatedBytes(sharedFiles(pid, root)) ?? 0;
   } catch {
@@ -32,9 +32,9 @@ export function filledBytes(pid: number, root: string = '/'): number {
 export function allocatedBytes(files: readonly MappedFile[]): number | null {
   let bytes = 0;
   for (const file of files) {
-    const found = statOf(file.path, file);
+    const found = statIfMappedFile(file.path, file);
     if (found === null) return null;
-    bytes += found.blocks * BLOCK_BYTES;
+    bytes += found.blocks * STAT_BLOCK_BYTES;
   }
   return bytes;
 }
@@ -48,7 +48,10 @@ export async function readSmaps(pid: number): Promise<string> {
 }
 
 /** The entries of `/proc/PID/smaps` for the mappings of these files. */
-export async function usageOf(pid: number, files: readonly Mapping[]): Promise<readonly string[]> {
+export async function smapsEntriesOf(
+  pid: number,
+  files: readonly Mapping[],
+): Promise<readonly string[]> {
   return (await readSmaps(pid))
     .split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m)
     .filter((entry) => files.some(({ device, inode }) => entry.includes(` ${device} ${inode} `)));
@@ -59,15 +62,15 @@ type Mapping = Omit<MappedFile, 'path'>;
 /** `root` is the directory that contains `/proc`. */
 export function sharedFiles(pid: number, root: string = '/'): readonly MappedFile[] {
   const directory = join(root, 'proc', String(pid));
-  const open = readdirSync(join(directory, 'fd')).map((fd) => join(directory, 'fd', fd));
-  return mappings(join(directory, 'maps')).flatMap((mapping) => {
-    const path = open.find((each) => statOf(each, mapping) !== null);
+  const descriptorPaths = readdirSync(join(directory, 'fd')).map((fd) => join(directory, 'fd', fd));
+  return readSharedMappings(join(directory, 'maps')).flatMap((mapping) => {
+    const path = descriptorPaths.find((each) => statIfMappedFile(each, mapping) !== null);
     return path === undefined ? [] : [{ ...mapping, path }];
   });
 }
 
 /** The shared writable mappings from offset 0. Adjacent lines are merged, because the kernel may split a mapping. */
-function mappings(path: string): readonly Mapping[] {
+function readSharedMappings(path: string): readonly Mapping[] {
   const found: Mapping[] = [];
   for (const line of readFileSync(path, 'utf8').split('\n')) {
     const parts = /^(\w+)-(\w+) rw.s (\w+) (\S+) (\d+)/.exec(line);
@@ -91,17 +94,17 @@ function mappings(path: string): readonly Mapping[] {
 }
 
 /** Null unless `path` leads to the mapped file. */
-function statOf(path: string, { device, inode }: Mapping): Stats | null {
+function statIfMappedFile(path: string, { device, inode }: Mapping): Stats | null {
   try {
     const found = statSync(path);
-    return found.ino === inode && deviceName(found.dev) === device ? found : null;
+    return found.ino === inode && formatDeviceNumber(found.dev) === device ? found : null;
   } catch {
     return null; // Closed meanwhile.
   }
 }
 
 /** Formats a Linux `dev_t` as in `/proc/PID/maps`. */
-export function deviceName(dev: number): string {
+export function formatDeviceNumber(dev: number): string {
   const [major, minor] = [(dev >> 8) & 0xfff, (dev & 0xff) | ((dev >> 12) & 0xfff00)];
   return [major, minor].map((part) => part.toString(16).padStart(2, '0')).join(':');
 }

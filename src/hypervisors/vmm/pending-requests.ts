@@ -4,17 +4,17 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 
 export class PendingRequests {
-  readonly #waiting = new Map<Request, Completion<unknown>>();
+  readonly #callbackByRequest = new Map<Request, Completion<unknown>>();
 
   add<T>(request: Request, done: Completion<T>): void {
-    assert(!this.#waiting.has(request), `one ${request} at a time`);
-    this.#waiting.set(request, done as Completion<unknown>);
+    assert(!this.#callbackByRequest.has(request), `one ${request} at a time`);
+    this.#callbackByRequest.set(request, done as Completion<unknown>);
   }
 
   /** Returns undefined if the request was cancelled. */
   take(request: Request): Completion<unknown> | undefined {
-    const done = this.#waiting.get(request);
-    this.#waiting.delete(request);
+    const done = this.#callbackByRequest.get(request);
+    this.#callbackByRequest.delete(request);
     return done;
   }
 
@@ -22,9 +22,9 @@ export class PendingRequests {
   cancel(vm: string, host: { later(work: () => void): void }): void {
     const what = `the migration of "${vm}" was aborted`;
     const hint = 'See why the migration ended with: dwcp migrations';
-    for (const done of this.#waiting.values()) {
+    for (const done of this.#callbackByRequest.values()) {
       host.later(() => done(failed(new DwcpError('ERR_DWCP_CANCELLED', what, { hint }))));
     }
-    this.#waiting.clear();
+    this.#callbackByRequest.clear();
   }
 }

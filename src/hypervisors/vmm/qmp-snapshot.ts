@@ -5,7 +5,7 @@ import type { QmpClient } from './qmp.ts';
  * the same questions, and so get one consistent picture sooner. Not for commands that change
  * anything, nor for a check that looks for changes.
  */
-export function snapshotOf(qmp: QmpClient): QmpClient {
+export function memoizingQmpClient(qmp: QmpClient): QmpClient {
   const answers = new Map<string, Promise<unknown>>();
   return {
     ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {

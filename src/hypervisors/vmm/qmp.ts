@@ -25,12 +25,12 @@ export type QmpClient = Pick<Qmp, 'ask'>;
 
 /** Far above the largest reply: even `query-qmp-schema` is only about 250 KiB. */
 const MAX_LINE_BYTES = 4 * 1024 * 1024;
-const MAX_PENDING = 64;
+const PENDING_COMMANDS_MAX = 64;
 /** The share of `ask` in the pending commands. The rest is kept for those that pause or resume a VM. */
 const CONCURRENT_QUERIES_MAX = 32;
-const MAX_QUEUED = 4_096;
-const TIMEOUT_MS = 10_000;
-const SPACE = 0x20;
+const QUEUED_COMMANDS_MAX = 4_096;
+const REPLY_TIMEOUT_MS = 10_000;
+const SPACE_BYTE = 0x20;
 
 interface PendingCommand {
   readonly command: string;
@@ -46,13 +46,13 @@ export class Qmp {
   private readonly socket: Socket;
   private readonly path: string;
   private listener: QmpListener;
-  private readonly pending = new Map<number, PendingCommand>();
-  private readonly queued: QueuedCommand[] = [];
-  private asked = 0;
+  private readonly pendingCommands = new Map<number, PendingCommand>();
+  private readonly queuedCommands: QueuedCommand[] = [];
+  private queriesInFlight = 0;
   private nextId = 1;
-  private text = '';
-  private closedBy: DwcpError | null = null;
-  private opening: Completion<Qmp> | null;
+  private unparsedText = '';
+  private closeError: DwcpError | null = null;
+  private onOpened: Completion<Qmp> | null;
   private readonly openTimer: NodeJS.Timeout;
 
   /** Connects, reads the greeting and leaves negotiation mode. */
@@ -63,10 +63,10 @@ export class Qmp {
   private constructor(options: QmpOptions, done: Completion<Qmp>) {
     this.path = options.path;
     this.listener = options;
-    this.opening = done;
+    this.onOpened = done;
     this.openTimer = setTimeout(
       () => this.fail(timeoutError('the greeting', options.path)),
-      TIMEOUT_MS,
+      REPLY_TIMEOUT_MS,
     );
     this.socket = connect(options.path);
     this.socket.setEncoding('utf8');
@@ -88,20 +88,22 @@ export class Qmp {
     options: Readonly<Record<string, unknown>>,
     done: Completion<unknown>,
   ): void {
-    const refused =
-      this.closedBy ??
-      (this.pending.size >= MAX_PENDING ? tooManyCommandsError(MAX_PENDING) : null);
-    if (refused !== null) {
-      setImmediate(done, failed(refused));
+    const refusalError =
+      this.closeError ??
+      (this.pendingCommands.size >= PENDING_COMMANDS_MAX
+        ? tooManyCommandsError(PENDING_COMMANDS_MAX)
+        : null);
+    if (refusalError !== null) {
+      setImmediate(done, failed(refusalError));
       return;
     }
     const id = this.nextId;
     this.nextId += 1;
     const timer = setTimeout(() => {
-      this.pending.delete(id);
+      this.pendingCommands.delete(id);
       done(failed(timeoutError(command, this.path)));
-    }, TIMEOUT_MS);
-    this.pending.set(id, { command, done, timer });
+    }, REPLY_TIMEOUT_MS);
+    this.pendingCommands.set(id, { command, done, timer });
     // QEMU reads a command with one poll and one read for each byte, so every byte counts.
     const argumentsField = Object.keys(options).length > 0 && { arguments: options };
     this.socket.write(`${JSON.stringify({ execute: command, ...argumentsField, id })}\n`);
@@ -112,9 +114,10 @@ export class Qmp {
    * at once, so their commands wait in a queue instead of being refused.
    */
   ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {
-    if (this.queued.length >= MAX_QUEUED) return Promise.reject(tooManyCommandsError(MAX_QUEUED));
+    if (this.queuedCommands.length >= QUEUED_COMMANDS_MAX)
+      return Promise.reject(tooManyCommandsError(QUEUED_COMMANDS_MAX));
     return toPromise<unknown>((done) => {
-      this.queued.push({ command, options, done });
+      this.queuedCommands.push({ command, options, done });
       this.sendQueued();
     }) as Promise<T>;
   }
@@ -127,7 +130,7 @@ export class Qmp {
     const { socket } = this;
     const isSent =
       socket.writableLength === 0 &&
-      sockets.sendDescriptor(descriptorOf(socket), SPACE, connection.fd());
+      sockets.sendDescriptor(descriptorOf(socket), SPACE_BYTE, connection.fd());
     if (!isSent) return Promise.reject(socketPassingError(this.path));
     return toPromise((done) => this.execute('getfd', { fdname }, done));
   }
@@ -146,27 +149,33 @@ export class Qmp {
   }
 
   private sendQueued(): void {
-    const next = this.asked < CONCURRENT_QUERIES_MAX ? this.queued.shift() : undefined;
+    const next =
+      this.queriesInFlight < CONCURRENT_QUERIES_MAX ? this.queuedCommands.shift() : undefined;
     if (next === undefined) return;
-    this.asked += 1;
+    this.queriesInFlight += 1;
     this.execute(next.command, next.options, (outcome) => {
-      this.asked -= 1;
+      this.queriesInFlight -= 1;
       next.done(outcome);
       if (outcome.ok || outcome.error.code !== 'ERR_DWCP_TIMEOUT') return this.sendQueued();
       // QEMU answers in order, so each of these would only wait for a timeout of its own.
-      for (const { command, done } of this.queued.splice(0))
+      for (const { command, done } of this.queuedCommands.splice(0))
         done(failed(timeoutError(command, this.path)));
     });
   }
 
   private receive(text: string): void {
-    this.text += text;
-    for (let end = this.text.indexOf('\n'); end >= 0; end = this.text.indexOf('\n')) {
-      const line = this.text.slice(0, end).trim();
-      this.text = this.text.slice(end + 1);
-      if (line !== '' && this.closedBy === null) this.readLine(line);
+    this.unparsedText += text;
+    for (
+      let end = this.unparsedText.indexOf('\n');
+      end >= 0;
+      end = this.unparsedText.indexOf('\n')
+    ) {
+      const line = this.unparsedText.slice(0, end).trim();
+      this.unparsedText = this.unparsedText.slice(end + 1);
+      if (line !== '' && this.closeError === null) this.readLine(line);
     }
-    if (this.text.length > MAX_LINE_BYTES) this.fail(malformedReplyError('a line is too long'));
+    if (this.unparsedText.length > MAX_LINE_BYTES)
+      this.fail(malformedReplyError('a line is too long'));
   }
 
   private readLine(line: string): void {
@@ -181,10 +190,10 @@ export class Qmp {
 
   private answer(message: Readonly<Record<string, unknown>>): void {
     const id = message['id'];
-    const pending = typeof id === 'number' ? this.pending.get(id) : undefined;
+    const pending = typeof id === 'number' ? this.pendingCommands.get(id) : undefined;
     // Ignore a late reply to a command that has already timed out.
     if (pending === undefined || typeof id !== 'number') return;
-    this.pending.delete(id);
+    this.pendingCommands.delete(id);
     clearTimeout(pending.timer);
     if ('return' in message) pending.done(succeeded(message['return']));
     else pending.done(failed(commandFailedError(pending.command, message['error'])));
@@ -194,31 +203,31 @@ export class Qmp {
     this.execute('qmp_capabilities', {}, (outcome) => {
       if (!outcome.ok) return this.fail(outcome.error);
       clearTimeout(this.openTimer);
-      const opening = this.opening;
-      this.opening = null;
-      opening?.(succeeded(this));
+      const onOpened = this.onOpened;
+      this.onOpened = null;
+      onOpened?.(succeeded(this));
     });
   }
 
   private fail(error: DwcpError): void {
-    if (this.closedBy !== null) return;
-    const opening = this.opening;
-    this.opening = null;
+    if (this.closeError !== null) return;
+    const onOpened = this.onOpened;
+    this.onOpened = null;
     this.end(error);
-    if (opening === null) this.listener.onClose(error);
-    else opening(failed(error));
+    if (onOpened === null) this.listener.onClose(error);
+    else onOpened(failed(error));
   }
 
   private end(error: DwcpError): void {
-    if (this.closedBy !== null) return;
-    this.closedBy = error;
+    if (this.closeError !== null) return;
+    this.closeError = error;
     clearTimeout(this.openTimer);
     this.socket.destroy();
-    for (const { done, timer } of this.pending.values()) {
+    for (const { done, timer } of this.pendingCommands.values()) {
       clearTimeout(timer);
       setImmediate(done, failed(error));
     }
-    this.pending.clear();
+    this.pendingCommands.clear();
   }
 }
 
@@ -245,7 +254,7 @@ function commandFailedError(command: string, error: unknown): DwcpError {
 function timeoutError(what: string, path: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',
-    `QEMU gave no answer to ${what} on its QMP socket ${path} in ${TIMEOUT_MS} ms`,
+    `QEMU gave no answer to ${what} on its QMP socket ${path} in ${REPLY_TIMEOUT_MS} ms`,
     {
       hint: 'QEMU allows one QMP client at a time, and a stopped process does not answer. Disconnect other clients, and check the process with ps.',
     },

@@ -13,16 +13,16 @@ export interface RamPart {
  * The QEMU arguments that put a VM's RAM in a shared file, which dwcp can map and copy itself.
  * `mem-path` is a directory, so that the file is freed when QEMU exits.
  */
-export const SHARED_RAM =
+export const SHARED_RAM_EXAMPLE_ARGS =
   '-object memory-backend-file,id=ram0,size=SIZE,share=on,mem-path=/dev/shm -machine memory-backend=ram0';
 
 /** The path prefix of inherited files. Such a path is valid only inside the inheriting process. */
-export const DESCRIPTORS = '/proc/self/fd/';
+export const FD_PATH_PREFIX = '/proc/self/fd/';
 /** The type that `statfs` gives for files of huge pages. */
-export const HUGETLBFS = 0x958458f6;
+export const HUGETLBFS_MAGIC = 0x958458f6;
 const MIB = 2 ** 20;
 /** QEMU's RAM size without `-m`. */
-const DEFAULT_BYTES = 128 * MIB;
+const DEFAULT_RAM_BYTES = 128 * MIB;
 
 /**
  * The size and page size of each part of a VM's RAM. `pid` is the running QEMU's, or null if it has
@@ -30,18 +30,21 @@ const DEFAULT_BYTES = 128 * MIB;
  */
 export function ramParts(args: readonly string[], pid: number | null): readonly RamPart[] {
   const options = readCommandLine(args);
-  const { machine, modules } = memdevs(options);
+  const { machine, modules } = ramBackendIds(options);
   const partsOf = (ids: readonly string[]): readonly RamPart[] => {
-    const backends = options.filter(isBackend);
+    const backends = options.filter(isMemoryBackend);
     const settings = backends.map(({ value }) => Settings.read(value ?? '', 'qom-type'));
     return settings
       .filter((each) => ids.includes(each.get('id') ?? ''))
-      .flatMap((each) => partOf(each, pid) ?? []);
+      .flatMap((each) => ramPartOf(each, pid) ?? []);
   };
   const parsed = partsOf(machine);
   const path = options.findLast(({ name }) => name === 'mem-path')?.value ?? null;
-  const rest = { sizeBytes: machineBytes(options), hugePageBytes: hugePagesAt(path, pid) };
-  return [...(parsed.length === 0 ? [rest] : parsed), ...partsOf(modules)];
+  const implicitRam = {
+    sizeBytes: baseRamBytes(options),
+    hugePageBytes: hugePageBytesAt(path, pid),
+  };
+  return [...(parsed.length === 0 ? [implicitRam] : parsed), ...partsOf(modules)];
 }
 
 /**
@@ -49,12 +52,12 @@ export function ramParts(args: readonly string[], pid: number | null): readonly 
  * `/proc/self/fd/N`. Another host could not find the page size from such a path.
  */
 export function withExplicitHugePages(args: readonly string[], pid: number): readonly string[] {
-  if (!args.some((arg) => arg.includes(DESCRIPTORS))) return args;
+  if (!args.some((arg) => arg.includes(FD_PATH_PREFIX))) return args;
   const parsed = readCommandLine(args).map((option) => {
-    if (!isBackend(option)) return option;
+    if (!isMemoryBackend(option)) return option;
     const settings = Settings.read(option.value ?? '', 'qom-type');
     const path = settings.get('mem-path');
-    const pageBytes = path?.startsWith(DESCRIPTORS) ? hugePagesAt(path, pid) : 0;
+    const pageBytes = path?.startsWith(FD_PATH_PREFIX) ? hugePageBytesAt(path, pid) : 0;
     if (pageBytes === 0) return option;
     const memfd = settings.flat().with({
       'qom-type': 'memory-backend-memfd',
@@ -68,13 +71,13 @@ export function withExplicitHugePages(args: readonly string[], pid: number): rea
 }
 
 /** The size given by `-m`. */
-function machineBytes(options: readonly CommandOption[]): number {
+function baseRamBytes(options: readonly CommandOption[]): number {
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
-  return sizeOf(Settings.read(memory, 'size').get('size') ?? '', MIB) ?? DEFAULT_BYTES;
+  return parseSizeBytes(Settings.read(memory, 'size').get('size') ?? '', MIB) ?? DEFAULT_RAM_BYTES;
 }
 
 /** Ids of the backends that are RAM of the guest, and not of a device. */
-export function memdevs(options: readonly CommandOption[]): {
+export function ramBackendIds(options: readonly CommandOption[]): {
   readonly machine: readonly string[];
   readonly modules: readonly string[];
 } {
@@ -94,23 +97,23 @@ export function memdevs(options: readonly CommandOption[]): {
 }
 
 /** The size and page size of a backend. Null without a valid `size`. */
-export function partOf(settings: Settings, pid: number | null = null): RamPart | null {
-  const sizeBytes = sizeOf(settings.get('size') ?? '', 1);
+export function ramPartOf(settings: Settings, pid: number | null = null): RamPart | null {
+  const sizeBytes = parseSizeBytes(settings.get('size') ?? '', 1);
   if (sizeBytes === null) return null;
   if (!settings.isOn('hugetlb')) {
-    return { sizeBytes, hugePageBytes: hugePagesAt(settings.get('mem-path'), pid) };
+    return { sizeBytes, hugePageBytes: hugePageBytesAt(settings.get('mem-path'), pid) };
   }
-  return { sizeBytes, hugePageBytes: sizeOf(settings.get('hugetlbsize') ?? '2M', 1) ?? 0 };
+  return { sizeBytes, hugePageBytes: parseSizeBytes(settings.get('hugetlbsize') ?? '2M', 1) ?? 0 };
 }
 
 /** The huge page size, in bytes, of this host's file system at `path`. 0 outside hugetlbfs. */
-function hugePagesAt(path: string | null, pid: number | null): number {
-  if (path === null || (pid === null && path.startsWith(DESCRIPTORS))) return 0;
+function hugePageBytesAt(path: string | null, pid: number | null): number {
+  if (path === null || (pid === null && path.startsWith(FD_PATH_PREFIX))) return 0;
   const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
   for (const place of [processPath, dirname(processPath)]) {
     try {
       const { type, bsize } = statfsSync(place);
-      return type === HUGETLBFS ? bsize : 0;
+      return type === HUGETLBFS_MAGIC ? bsize : 0;
     } catch {
       // The file may not exist yet, so its directory is tried next.
     }
@@ -118,15 +121,15 @@ function hugePagesAt(path: string | null, pid: number | null): number {
   return 0;
 }
 
-export function isBackend({ name, value }: CommandOption): boolean {
+export function isMemoryBackend({ name, value }: CommandOption): boolean {
   const type = name === 'object' ? Settings.read(value ?? '', 'qom-type').get('qom-type') : null;
   return type?.startsWith('memory-backend-') === true;
 }
 
 /** Parses a QEMU size into bytes. A bare number counts in `unit`. Null unless a positive multiple of 4 KiB. */
-export function sizeOf(text: string, unit: number): number | null {
-  const [, number, letter = ''] = /^(\d+(?:\.\d+)?)([KMGT]?)$/i.exec(text) ?? [];
-  const factor = letter === '' ? unit : 1024 ** ('KMGT'.indexOf(letter.toUpperCase()) + 1);
+export function parseSizeBytes(text: string, unit: number): number | null {
+  const [, number, unitSuffix = ''] = /^(\d+(?:\.\d+)?)([KMGT]?)$/i.exec(text) ?? [];
+  const factor = unitSuffix === '' ? unit : 1024 ** ('KMGT'.indexOf(unitSuffix.toUpperCase()) + 1);
   const bytes = Number(number) * factor;
   return bytes > 0 && bytes % 4096 === 0 ? bytes : null;
 }

@@ -9,7 +9,7 @@ import { createServer, type Socket } from 'node:net';
 import { uptime } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProcessIdentity } from '../process-control.ts';
-import { textOf } from './find-process.ts';
+import { readTextOrEmpty } from './find-process.ts';
 
 export interface ReadyMonitor {
   /**
@@ -34,13 +34,13 @@ export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
   const answered = new Promise<void>((resolve) => {
     server.once('connection', (socket) => {
       connection = socket;
-      let lines = 0;
+      let lineCount = 0;
       socket.on('error', () => {});
       socket.on('data', (bytes) => {
-        const isBeforeGreeting = lines === 0;
-        lines += bytes.filter((byte) => byte === 0x0a).length;
-        if (isBeforeGreeting && lines > 0) socket.write('{"execute":"qmp_capabilities"}\n');
-        if (lines > 1) resolve();
+        const isBeforeGreeting = lineCount === 0;
+        lineCount += bytes.filter((byte) => byte === 0x0a).length;
+        if (isBeforeGreeting && lineCount > 0) socket.write('{"execute":"qmp_capabilities"}\n');
+        if (lineCount > 1) resolve();
       });
     });
   });
@@ -54,7 +54,7 @@ export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
 
 const TICKS_PER_SECOND = 100;
 /** A process this old is assumed to have finished starting, whatever its threads do. */
-const STARTED_AFTER_S = 5;
+const ASSUMED_STARTED_AGE_S = 5;
 const POLL_INTERVAL_MS = 10;
 
 /**
@@ -63,7 +63,8 @@ const POLL_INTERVAL_MS = 10;
  */
 export async function awaitStarted({ pid, startTicks }: ProcessIdentity): Promise<void> {
   const ageS = uptime() - startTicks / TICKS_PER_SECOND;
-  const untilMs = performance.now() + 1000 * Math.min(STARTED_AFTER_S, STARTED_AFTER_S - ageS);
+  const untilMs =
+    performance.now() + 1000 * Math.min(ASSUMED_STARTED_AGE_S, ASSUMED_STARTED_AGE_S - ageS);
   while (performance.now() < untilMs && isStarting(pid)) await delay(POLL_INTERVAL_MS);
 }
 
@@ -75,7 +76,7 @@ function isStarting(pid: number): boolean {
     return false; // The connection attempt reports a process that is gone.
   }
   return threads.some((thread) => {
-    const stat = textOf(`/proc/${pid}/task/${thread}/stat`);
+    const stat = readTextOrEmpty(`/proc/${pid}/task/${thread}/stat`);
     const [state, ...fields] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
     if (state !== 'R' && state !== 'D') return false;
     // The main thread counts as starting while it is busy. Any other thread does only if it has

@@ -2,7 +2,7 @@
 import type { QemuProcess } from '../../ports/vmm/process.ts';
 import type { Dialogue } from '../../protocols/vmm/dialogue.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
-import { attempt, begin, call, type Steps } from '../../util/steps.ts';
+import { attempt, call, type Steps, startCall } from '../../util/steps.ts';
 
 type Monitor = Pick<QemuProcess, 'execute'>;
 
@@ -16,12 +16,12 @@ export function runDialogue<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Compl
     if (!next.ok) return done(next);
     if (next.value.done) return done({ ok: true, value: next.value.value });
     const outcomes: Outcome<unknown>[] = [];
-    let pending = next.value.value.length;
+    let pendingReplyCount = next.value.value.length;
     for (const [index, { command, args }] of next.value.value.entries()) {
       qemu.execute(command, args, (outcome) => {
         outcomes[index] = outcome;
-        pending -= 1;
-        if (pending === 0) resume(outcomes);
+        pendingReplyCount -= 1;
+        if (pendingReplyCount === 0) resume(outcomes);
       });
     }
   };
@@ -35,5 +35,5 @@ export function dialogueSteps<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T>
 
 /** Like `dialogueSteps`, but begins at once, so that other calls can run before the result is awaited. */
 export function startDialogueSteps<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
-  return begin((done) => runDialogue(qemu, dialogue, done));
+  return startCall((done) => runDialogue(qemu, dialogue, done));
 }

@@ -7,7 +7,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { longPath, shortPath } from '../short-path.ts';
 
 /** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
-export const RUN_DIRECTORY = '@RUN@';
+export const RUN_DIRECTORY_PLACEHOLDER = '@RUN@';
 
 export function makeRunDirectory(dataDir: string): string {
   const path = join(guestsDirectory(dataDir), randomBytes(4).toString('hex'));

@@ -7,17 +7,17 @@ import { DwcpError } from '../../util/errors.ts';
 import { type Address, formatAddress } from '../../util/input/address.ts';
 import { readJson } from '../../util/input/json.ts';
 import { nodeIdOf } from '../node-id.ts';
-import type { Redemption } from './grants.ts';
-import { pinOf } from './token.ts';
+import type { TokenRedemption } from './grants.ts';
+import { authorityPinOf } from './token.ts';
 
 /** The ALPN name that tells these connections from links. */
-export const AUTHORITY_PROTOCOL = 'dwcp-ca/1';
-export const EXCHANGE_WITHIN_MS = 20_000;
+export const AUTHORITY_ALPN = 'dwcp-ca/1';
+export const EXCHANGE_TIMEOUT_MS = 20_000;
 export const REQUEST_BYTES_MAX = 4096;
 const ANSWER_BYTES_MAX = 17 * 2 ** 20;
 
 export type Request =
-  | ({ readonly type: 'join' } & Redemption)
+  | ({ readonly type: 'join' } & TokenRedemption)
   /** Asks for the CRL, and for a new certificate if the caller's is due. */
   | { readonly type: 'renew' }
   /** Tells a host that the CRL has changed. */
@@ -51,7 +51,7 @@ const answerSchema: z.ZodType<Answer> = z.object({
   electionMs: z.number().optional(),
 });
 
-export interface Callee {
+export interface PinnedHost {
   readonly host: string;
   readonly address: Address;
   readonly pin: string;
@@ -64,35 +64,39 @@ export interface Reply extends Answer {
 }
 
 /** Sends nothing until the callee has proved its name and its CA. Throws its refusal. */
-export async function ask(
-  callee: Callee,
+export async function sendCaRequest(
+  callee: PinnedHost,
   request: Request,
   clientCredentials: Pick<ConnectionOptions, 'cert' | 'key'> = {},
 ): Promise<Reply> {
-  const where = `${callee.host} at ${formatAddress(callee.address)}`;
+  const calleeLabel = `${callee.host} at ${formatAddress(callee.address)}`;
   const socket = connect({
     ...callee.address,
     ...clientCredentials,
     minVersion: 'TLSv1.3',
-    ALPNProtocols: [AUTHORITY_PROTOCOL],
+    ALPNProtocols: [AUTHORITY_ALPN],
     // A joining host knows only the hash of the CA's certificate, so `verify` checks the chain.
     rejectUnauthorized: false,
   });
-  const timer = setTimeout(() => socket.destroy(new Error('timed out')), EXCHANGE_WITHIN_MS);
+  const timer = setTimeout(() => socket.destroy(new Error('timed out')), EXCHANGE_TIMEOUT_MS);
   try {
     await once(socket, 'secureConnect');
-    const authorityPem = verify(socket, callee, where);
+    const authorityPem = verifyCalleeChain(socket, callee, calleeLabel);
     const localHost = socket.localAddress ?? '';
     socket.write(`${JSON.stringify(request)}\n`);
-    const answer = answerSchema.parse(await readLine(socket, ANSWER_BYTES_MAX));
+    const answer = answerSchema.parse(await readJsonLine(socket, ANSWER_BYTES_MAX));
     if (answer.refusal === undefined) return { ...answer, authorityPem, localHost };
     const { message, hint } = answer.refusal;
-    throw new DwcpError('ERR_DWCP_IDENTITY', printable(`${callee.host} refused: ${message}`), {
-      hint: printable(hint),
-    });
+    throw new DwcpError(
+      'ERR_DWCP_IDENTITY',
+      maskControlCharacters(`${callee.host} refused: ${message}`),
+      {
+        hint: maskControlCharacters(hint),
+      },
+    );
   } catch (cause) {
     if (cause instanceof DwcpError) throw cause;
-    const what = `no answer from ${where}: ${(cause as Error).message}`;
+    const what = `no answer from ${calleeLabel}: ${(cause as Error).message}`;
     const hint =
       'Check that its agent runs and that the firewall allows this port, then try again.';
     throw new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, { hint, cause });
@@ -102,28 +106,28 @@ export async function ask(
   }
 }
 
-function verify(socket: TLSSocket, callee: Callee, where: string): string {
+function verifyCalleeChain(socket: TLSSocket, callee: PinnedHost, calleeLabel: string): string {
   const { raw, issuerCertificate } = socket.getPeerCertificate(true);
   const certificate = new X509Certificate(raw);
   const authority = new X509Certificate(issuerCertificate?.raw ?? raw);
   const refuse = (why: string): DwcpError =>
-    new DwcpError('ERR_DWCP_IDENTITY', `cannot trust ${where}: ${why}`, {
+    new DwcpError('ERR_DWCP_IDENTITY', `cannot trust ${calleeLabel}: ${why}`, {
       hint: 'To join, use a token from "dwcp token HOST" on the host that has the CA now.',
     });
-  if (pinOf(authority.raw) !== callee.pin || !certificate.verify(authority.publicKey)) {
+  if (authorityPinOf(authority.raw) !== callee.pin || !certificate.verify(authority.publicKey)) {
     throw refuse('it has another CA, and so belongs to another cluster');
   }
   if (nodeIdOf(certificate) !== callee.host) throw refuse(`it is "${nodeIdOf(certificate)}"`);
-  if (socket.alpnProtocol !== AUTHORITY_PROTOCOL) throw refuse('its identity.renew is off');
+  if (socket.alpnProtocol !== AUTHORITY_ALPN) throw refuse('its identity.renew is off');
   const { validFrom, validTo } = certificate;
   if (Date.now() > Date.parse(validFrom) && Date.now() < Date.parse(validTo)) {
     return authority.toString();
   }
-  const what = `the certificate of ${where} is valid from ${validFrom} to ${validTo}, but this host's clock says ${new Date().toISOString()}`;
+  const what = `the certificate of ${calleeLabel} is valid from ${validFrom} to ${validTo}, but this host's clock says ${new Date().toISOString()}`;
   throw new DwcpError('ERR_DWCP_IDENTITY', what, { hint: 'Check the clocks of both hosts.' });
 }
 
-export function readLine(socket: TLSSocket, bytesMax: number): Promise<unknown> {
+export function readJsonLine(socket: TLSSocket, bytesMax: number): Promise<unknown> {
   return new Promise((resolve, reject) => {
     let text = '';
     const onData = (chunk: Buffer): void => {
@@ -139,6 +143,6 @@ export function readLine(socket: TLSSocket, bytesMax: number): Promise<unknown> 
   });
 }
 
-function printable(text: string): string {
+function maskControlCharacters(text: string): string {
   return text.replace(/\p{Cc}/gu, '?');
 }

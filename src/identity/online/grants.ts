@@ -9,12 +9,12 @@ import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import { certify, NODE_DAYS } from '../authority.ts';
+import { NODE_VALIDITY_DAYS, signNodeCertificate } from '../authority.ts';
 import { withAuthorityLock } from '../authority-lock.ts';
 import { type IdentityFiles, loadAuthority, replaceFile } from '../files.ts';
 import { checkNodeId, nodeIdOf } from '../node-id.ts';
-import { readSigned, serialOf } from '../revocation-list.ts';
-import { crlFileOf, issuedTo, recordIssued, signList } from '../revocation-signing.ts';
+import { normalizeSerial, readSigned } from '../revocation-list.ts';
+import { crlFileOf, recordIssued, serialsIssuedTo, signNextCrl } from '../revocation-signing.ts';
 import { SECRET_BYTES, sha256 } from './token.ts';
 
 const DAY_MS = 86_400_000;
@@ -32,7 +32,7 @@ type Grant = z.infer<typeof grantSchema>;
 /** Whether the cluster has this host now. Rejects if that cannot be known. */
 export type IsMember = (host: string) => Promise<boolean>;
 
-export interface Redemption {
+export interface TokenRedemption {
   readonly host: string;
   readonly secret: string;
   /** The host's public key, as SPKI in base64. */
@@ -49,19 +49,25 @@ export function hasAuthorityKey(directory: string): boolean {
 
 /** The hosts that have redeemed a token. */
 export function certifiedHosts(directory: string): readonly string[] {
-  const grants = join(directory, 'hosts');
-  return (existsSync(grants) ? readdirSync(grants) : [])
+  const grantsDirectory = join(directory, 'hosts');
+  return (existsSync(grantsDirectory) ? readdirSync(grantsDirectory) : [])
     .filter((file) => file.endsWith('.json'))
     .map((file) => file.slice(0, -'.json'.length))
-    .filter((host) => issuedTo(directory, host).length > 0);
+    .filter((host) => serialsIssuedTo(directory, host).length > 0);
 }
 
-export function isDue(certificate: X509Certificate): boolean {
-  return Date.parse(certificate.validTo) - Date.now() < (NODE_DAYS - RENEW_AFTER_DAYS) * DAY_MS;
+export function isRenewalDue(certificate: X509Certificate): boolean {
+  return (
+    Date.parse(certificate.validTo) - Date.now() < (NODE_VALIDITY_DAYS - RENEW_AFTER_DAYS) * DAY_MS
+  );
 }
 
 /** Returns the secret of a new token for `host`, which replaces any earlier one. */
-export function invite(directory: string, host: string, untilMs: number): Promise<string> {
+export function createJoinSecret(
+  directory: string,
+  host: string,
+  untilMs: number,
+): Promise<string> {
   return withAuthorityLock(directory, async () => {
     if (readGrant(directory, host) === null && validSerials(directory, host).length > 0) {
       const what = `the name "${host}" is taken by a certificate from "dwcp keys issue"`;
@@ -74,29 +80,33 @@ export function invite(directory: string, host: string, untilMs: number): Promis
 }
 
 /** Returns the host's certificate. The key that redeemed the token first may do so again. */
-export async function redeem(
+export async function redeemJoinToken(
   directory: string,
-  request: Redemption,
+  request: TokenRedemption,
   isMember: IsMember,
 ): Promise<string> {
   const { host, publicKey } = request;
   // Checked before the lock too, so that a stranger's request costs no more than reading a file.
   checkToken(directory, request);
-  const isTaken = await isMember(host);
+  const isNameTaken = await isMember(host);
   return withAuthorityLock(directory, async () => {
     const grant = checkToken(directory, request);
     if (grant.certificatePem !== undefined) return grant.certificatePem;
-    if (isTaken) throw nameTakenError(host);
-    const pem = await certify(loadAuthority(directory), host, Buffer.from(publicKey, 'base64'));
+    if (isNameTaken) throw nameTakenError(host);
+    const pem = await signNodeCertificate(
+      loadAuthority(directory),
+      host,
+      Buffer.from(publicKey, 'base64'),
+    );
     // An earlier host of this name must not be able to pose as the new one.
     const earlierSerials = validSerials(directory, host);
-    if (earlierSerials.length > 0) await signList(directory, earlierSerials);
+    if (earlierSerials.length > 0) await signNextCrl(directory, earlierSerials);
     return recordGrant(directory, grant, pem);
   });
 }
 
 /** Returns a fresh certificate for the name and key of `current`, which the caller has verified. */
-export async function renew(
+export async function renewCertificate(
   directory: string,
   current: X509Certificate,
   isMember: IsMember,
@@ -109,25 +119,27 @@ export async function renew(
     );
   }
   return withAuthorityLock(directory, async () => {
-    if (readRevokedSerials(directory).has(serialOf(current.serialNumber))) throw revoked(host);
+    if (readRevokedSerials(directory).has(normalizeSerial(current.serialNumber)))
+      throw revokedCertificateError(host);
     const grant = readGrant(directory, host) ?? {};
     const latest = new X509Certificate(grant.certificatePem ?? current.raw);
-    if (!isDue(latest) && latest.publicKey.equals(current.publicKey)) {
-      if (readRevokedSerials(directory).has(serialOf(latest.serialNumber))) throw revoked(host);
+    if (!isRenewalDue(latest) && latest.publicKey.equals(current.publicKey)) {
+      if (readRevokedSerials(directory).has(normalizeSerial(latest.serialNumber)))
+        throw revokedCertificateError(host);
       return latest.toString();
     }
     return recordGrant(
       directory,
       grant,
-      await certify(loadAuthority(directory), host, keyOf(current)),
+      await signNodeCertificate(loadAuthority(directory), host, publicKeyDerOf(current)),
     );
   });
 }
 
 /** Records a certificate that a restored backup of the CA lacks, so that it can be revoked by name. */
-export function remember(directory: string, certificate: X509Certificate): void {
-  const known = issuedTo(directory, nodeIdOf(certificate));
-  if (!known.includes(serialOf(certificate.serialNumber))) {
+export function recordIssuedIfMissing(directory: string, certificate: X509Certificate): void {
+  const issuedSerials = serialsIssuedTo(directory, nodeIdOf(certificate));
+  if (!issuedSerials.includes(normalizeSerial(certificate.serialNumber))) {
     recordIssued(directory, certificate.toString());
   }
 }
@@ -139,7 +151,7 @@ export function nameTakenError(host: string): DwcpError {
   );
 }
 
-function checkToken(directory: string, { host, secret, publicKey }: Redemption): Grant {
+function checkToken(directory: string, { host, secret, publicKey }: TokenRedemption): Grant {
   const grant = readGrant(directory, host);
   if (grant?.token?.secretSha256 !== sha256(secret)) {
     const what = `this token for "${host}" is unknown: it was altered, or a newer one replaced it`;
@@ -150,14 +162,15 @@ function checkToken(directory: string, { host, secret, publicKey }: Redemption):
     const until = new Date(grant.token.untilMs).toISOString();
     throw identityError(`this token for "${host}" expired on ${until}`, newTokenHint(host));
   }
-  const granted = new X509Certificate(grant.certificatePem);
-  if (keyOf(granted).toString('base64') !== publicKey) {
+  const grantedCertificate = new X509Certificate(grant.certificatePem);
+  if (publicKeyDerOf(grantedCertificate).toString('base64') !== publicKey) {
     throw identityError(
       `this token for "${host}" was already used with another key`,
       newTokenHint(host),
     );
   }
-  if (readRevokedSerials(directory).has(serialOf(granted.serialNumber))) throw revoked(host);
+  if (readRevokedSerials(directory).has(normalizeSerial(grantedCertificate.serialNumber)))
+    throw revokedCertificateError(host);
   return grant;
 }
 
@@ -170,18 +183,18 @@ function recordGrant(directory: string, grant: Grant, certificatePem: string): s
   return certificatePem;
 }
 
-function keyOf(certificate: X509Certificate): Buffer {
+function publicKeyDerOf(certificate: X509Certificate): Buffer {
   return certificate.publicKey.export({ type: 'spki', format: 'der' });
 }
 
 function validSerials(directory: string, host: string): readonly string[] {
   const revokedSerials = readRevokedSerials(directory);
-  return issuedTo(directory, host).filter((serial) => !revokedSerials.has(serial));
+  return serialsIssuedTo(directory, host).filter((serial) => !revokedSerials.has(serial));
 }
 
 function readRevokedSerials(directory: string): ReadonlySet<string> {
   const { crl } = readSigned(crlFileOf(directory), loadAuthority(directory).certificatePem);
-  return new Set(crl.entries.map(({ serialNumber }) => serialOf(serialNumber)));
+  return new Set(crl.entries.map(({ serialNumber }) => normalizeSerial(serialNumber)));
 }
 
 function grantFileOf(directory: string, host: string): string {
@@ -203,7 +216,7 @@ function newTokenHint(host: string): string {
   return `For a new token, run on the CA's host: dwcp token ${host}`;
 }
 
-function revoked(host: string): DwcpError {
+function revokedCertificateError(host: string): DwcpError {
   return identityError(`the certificate of "${host}" was revoked`, newTokenHint(host));
 }
 

@@ -5,28 +5,28 @@
  */
 import { randomInt, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { untilBeatMs } from '../../util/beat.ts';
+import { untilAlignedTickMs } from '../../util/beat.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Address } from '../../util/input/address.ts';
 import { withAuthorityLock } from '../authority-lock.ts';
 import type { Credentials } from '../credentials.ts';
 import { type IdentityFiles, replaceFile } from '../files.ts';
-import { LIST_DAYS } from '../list-days.ts';
+import { CRL_VALIDITY_DAYS } from '../list-days.ts';
 import { nodeIdOf } from '../node-id.ts';
 import { parseRevocationList, type RevocationList } from '../revocation-list.ts';
-import { crlFileOf, signList } from '../revocation-signing.ts';
-import { type Answer, ask, type Request } from './exchange.ts';
+import { crlFileOf, signNextCrl } from '../revocation-signing.ts';
+import { type Answer, type Request, sendCaRequest } from './exchange.ts';
 import * as grants from './grants.ts';
 import { AuthorityService } from './service.ts';
-import { pinOf } from './token.ts';
+import { authorityPinOf } from './token.ts';
 
 const DAY_MS = 86_400_000;
 const POLL_INTERVAL_MS = 1_000;
-const FETCH_EVERY_MS = 600_000;
+const FETCH_INTERVAL_MS = 600_000;
 const SIGN_CRL_AFTER_DAYS = 30;
 /** How many hosts one fetch tries. */
 const HOSTS_PER_FETCH_MAX = 4;
-const NOTIFIED_AT_ONCE = 16;
+const NOTIFY_CONCURRENCY = 16;
 
 export interface RenewalDependencies {
   readonly files: IdentityFiles & { readonly crlFile: string };
@@ -44,20 +44,20 @@ export interface RenewalDependencies {
 export class Renewal {
   readonly service: AuthorityService;
   readonly #dependencies: RenewalDependencies;
-  readonly #directory: string;
-  #issuer: string | undefined;
-  #problem: string | null = null;
+  readonly #authorityDirectory: string;
+  #issuerHost: string | undefined;
+  #lastErrorMessage: string | null = null;
   /** The CA's CRL as last examined. */
-  #signedPem = '';
+  #lastCaCrlPem = '';
   #wasIssuer = false;
-  #triedMs = 0;
-  #pauseMs = 0;
+  #lastAttemptAtMs = 0;
+  #attemptIntervalMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #isStopped = false;
 
   constructor(dependencies: RenewalDependencies) {
     this.#dependencies = dependencies;
-    this.#directory = grants.authorityDirectoryOf(dependencies.files);
+    this.#authorityDirectory = grants.authorityDirectoryOf(dependencies.files);
     this.service = new AuthorityService({
       answer: (request, caller) => this.#answer(request, caller),
       onRefused: (why, from) => dependencies.log('warn', `refused a request from ${from}: ${why}`),
@@ -66,9 +66,10 @@ export class Renewal {
   }
 
   warnings(): readonly string[] {
-    if (!this.#dependencies.isByzantine() || !grants.hasAuthorityKey(this.#directory)) return [];
+    if (!this.#dependencies.isByzantine() || !grants.hasAuthorityKey(this.#authorityDirectory))
+      return [];
     return [
-      `under PBFT no host may have the CA's key, and nothing is renewed: move ${this.#directory} off this host`,
+      `under PBFT no host may have the CA's key, and nothing is renewed: move ${this.#authorityDirectory} off this host`,
     ];
   }
 
@@ -79,94 +80,105 @@ export class Renewal {
   }
 
   get #isIssuer(): boolean {
-    return grants.hasAuthorityKey(this.#directory) && !this.#dependencies.isByzantine();
+    return grants.hasAuthorityKey(this.#authorityDirectory) && !this.#dependencies.isByzantine();
   }
 
   #schedulePoll(delayMs = POLL_INTERVAL_MS): void {
     if (this.#isStopped) return;
     const poll = (): void =>
-      void this.#renewIfDue().finally(() => this.#schedulePoll(untilBeatMs(POLL_INTERVAL_MS)));
+      void this.#renewIfDue().finally(() =>
+        this.#schedulePoll(untilAlignedTickMs(POLL_INTERVAL_MS)),
+      );
     this.#timer = setTimeout(poll, delayMs).unref();
   }
 
   /** Goes by the time of day, so that a host also catches up after its clock was set. */
   async #renewIfDue(): Promise<void> {
     const isIssuer = this.#isIssuer;
-    const sinceMs = Math.abs(Date.now() - this.#triedMs);
+    const sinceLastAttemptMs = Math.abs(Date.now() - this.#lastAttemptAtMs);
     // Earlier failures say nothing once the clock has jumped, or the CA has come or gone.
-    if (sinceMs > 2 * FETCH_EVERY_MS || isIssuer !== this.#wasIssuer) this.#pauseMs = 0;
+    if (sinceLastAttemptMs > 2 * FETCH_INTERVAL_MS || isIssuer !== this.#wasIssuer)
+      this.#attemptIntervalMs = 0;
     this.#wasIssuer = isIssuer;
-    const isTime = sinceMs >= this.#pauseMs;
-    if (!isTime && (this.#problem !== null || !isIssuer)) return;
-    if (isTime) this.#triedMs = Date.now();
-    const pauseMs = this.#problem === null ? 0 : this.#pauseMs;
-    this.#pauseMs = FETCH_EVERY_MS;
+    const isAttemptDue = sinceLastAttemptMs >= this.#attemptIntervalMs;
+    if (!isAttemptDue && (this.#lastErrorMessage !== null || !isIssuer)) return;
+    if (isAttemptDue) this.#lastAttemptAtMs = Date.now();
+    const pauseMs = this.#lastErrorMessage === null ? 0 : this.#attemptIntervalMs;
+    this.#attemptIntervalMs = FETCH_INTERVAL_MS;
     try {
       if (!isIssuer) await this.#fetch();
-      else if (isTime || this.#readSigned() !== this.#signedPem) await this.#sign();
-      this.#problem = null;
+      else if (isAttemptDue || this.#readSigned() !== this.#lastCaCrlPem) await this.#sign();
+      this.#lastErrorMessage = null;
     } catch (error) {
       const { message } = error as Error;
-      if (message !== this.#problem) {
+      if (message !== this.#lastErrorMessage) {
         this.#dependencies.log(
           'warn',
           `cannot renew the certificate and the CRL for now: ${message}`,
         );
       }
-      this.#problem = message;
-      this.#pauseMs = Math.min(FETCH_EVERY_MS, 2 * Math.max(POLL_INTERVAL_MS, pauseMs));
+      this.#lastErrorMessage = message;
+      this.#attemptIntervalMs = Math.min(
+        FETCH_INTERVAL_MS,
+        2 * Math.max(POLL_INTERVAL_MS, pauseMs),
+      );
     }
   }
 
   #readSigned(): string {
-    return readFileSync(crlFileOf(this.#directory), 'utf8');
+    return readFileSync(crlFileOf(this.#authorityDirectory), 'utf8');
   }
 
   async #sign(): Promise<void> {
     const { credentials, isMember, peers } = this.#dependencies;
-    const directory = this.#directory;
-    this.#signedPem = await withAuthorityLock(directory, async () => {
-      const signed = this.#parse(this.#readSigned());
+    const directory = this.#authorityDirectory;
+    this.#lastCaCrlPem = await withAuthorityLock(directory, async () => {
+      const caCrl = this.#parse(this.#readSigned());
       // After the CA was restored from a backup, this host may know revocations that the CA lacks.
-      const { serials, number } = credentials.revocationList ?? signed;
-      const missingSerials = [...serials].filter((serial) => !signed.serials.has(serial));
-      const isOld = signed.nextUpdateMs - Date.now() < (LIST_DAYS - SIGN_CRL_AFTER_DAYS) * DAY_MS;
-      const isBehind = signed.number <= number && signed.pem !== credentials.revocationList?.pem;
-      if (isOld || isBehind || missingSerials.length > 0) {
-        await signList(directory, missingSerials, LIST_DAYS, number);
+      const { serials, number } = credentials.revocationList ?? caCrl;
+      const missingSerials = [...serials].filter((serial) => !caCrl.serials.has(serial));
+      const isResignDue =
+        caCrl.nextUpdateMs - Date.now() < (CRL_VALIDITY_DAYS - SIGN_CRL_AFTER_DAYS) * DAY_MS;
+      const isBehind = caCrl.number <= number && caCrl.pem !== credentials.revocationList?.pem;
+      if (isResignDue || isBehind || missingSerials.length > 0) {
+        await signNextCrl(directory, missingSerials, CRL_VALIDITY_DAYS, number);
       }
       return this.#readSigned();
     });
-    if (this.#takeList(this.#signedPem)) void this.#notify(peers().map(({ id }) => id));
+    if (this.#takeList(this.#lastCaCrlPem)) void this.#notify(peers().map(({ id }) => id));
     const currentCertificate = new X509Certificate(credentials.identity.certificatePem);
-    if (grants.isDue(currentCertificate))
-      this.#takeCertificate(await grants.renew(directory, currentCertificate, isMember));
+    if (grants.isRenewalDue(currentCertificate))
+      this.#takeCertificate(await grants.renewCertificate(directory, currentCertificate, isMember));
   }
 
   /** A host that misses this learns of the new CRL at its next fetch. */
   async #notify(hosts: readonly string[]): Promise<void> {
     const remainingHosts = hosts.values();
-    const work = async (): Promise<void> => {
+    const notifyRemainingHosts = async (): Promise<void> => {
       for (const host of remainingHosts)
         await this.#sendRequest(host, { type: 'notify' }).catch(() => {});
     };
-    await Promise.all(Array.from({ length: NOTIFIED_AT_ONCE }, work));
+    await Promise.all(Array.from({ length: NOTIFY_CONCURRENCY }, notifyRemainingHosts));
   }
 
   async #fetch(): Promise<void> {
-    const untried = this.#dependencies.peers().map(({ id }) => id);
+    const untriedHosts = this.#dependencies.peers().map(({ id }) => id);
     let problem: unknown;
-    for (let attempts = 0; attempts < HOSTS_PER_FETCH_MAX && untried.length > 0; attempts += 1) {
-      const issuerIndex = untried.indexOf(this.#issuer ?? '');
-      const [host = ''] = untried.splice(
-        issuerIndex < 0 ? randomInt(untried.length) : issuerIndex,
+    for (
+      let attempts = 0;
+      attempts < HOSTS_PER_FETCH_MAX && untriedHosts.length > 0;
+      attempts += 1
+    ) {
+      const issuerIndex = untriedHosts.indexOf(this.#issuerHost ?? '');
+      const [host = ''] = untriedHosts.splice(
+        issuerIndex < 0 ? randomInt(untriedHosts.length) : issuerIndex,
         1,
       );
       try {
         const { crlPem, certificatePem, issuer } = await this.#sendRequest(host, { type: 'renew' });
         if (crlPem !== undefined) this.#takeList(crlPem);
         if (certificatePem !== undefined) this.#takeCertificate(certificatePem);
-        this.#issuer = issuer ?? this.#issuer;
+        this.#issuerHost = issuer ?? this.#issuerHost;
         if (issuer === host) return;
       } catch (error) {
         problem ??= error;
@@ -180,7 +192,10 @@ export class Renewal {
     if (peer === undefined || this.#isStopped) return {};
     const { authorityPem, certificatePem: cert, privateKeyPem: key } = this.#identity;
     const address = { host: peer.host, port: peer.port };
-    return ask({ host, address, pin: pinOf(authorityPem) }, request, { cert, key });
+    return sendCaRequest({ host, address, pin: authorityPinOf(authorityPem) }, request, {
+      cert,
+      key,
+    });
   }
 
   get #identity(): Credentials['identity'] {
@@ -194,10 +209,10 @@ export class Renewal {
   /** Returns true if the CRL is newer than the one in use, and so replaced it. */
   #takeList(pem: string): boolean {
     const { credentials, files, reload } = this.#dependencies;
-    const inUse = credentials.revocationList;
-    if (this.#isStopped || pem === inUse?.pem) return false;
+    const currentCrl = credentials.revocationList;
+    if (this.#isStopped || pem === currentCrl?.pem) return false;
     const list = this.#parse(pem);
-    if (list.number <= (inUse?.number ?? 0n)) return false;
+    if (list.number <= (currentCrl?.number ?? 0n)) return false;
     replaceFile(files.crlFile, list.pem);
     reload();
     return true;
@@ -205,29 +220,35 @@ export class Renewal {
 
   #takeCertificate(pem: string): void {
     const { nodeId, authorityPem, certificatePem } = this.#identity;
-    const [next, currentCertificate] = [
+    const [newCertificate, currentCertificate] = [
       new X509Certificate(pem),
       new X509Certificate(certificatePem),
     ];
-    const isOurs =
-      next.verify(new X509Certificate(authorityPem).publicKey) &&
-      next.publicKey.equals(currentCertificate.publicKey) &&
-      nodeIdOf(next) === nodeId;
-    if (!isOurs) throw new Error("the certificate that arrived is not this host's");
-    if (this.#isStopped || Date.parse(next.validTo) <= Date.parse(currentCertificate.validTo))
+    const isForThisHost =
+      newCertificate.verify(new X509Certificate(authorityPem).publicKey) &&
+      newCertificate.publicKey.equals(currentCertificate.publicKey) &&
+      nodeIdOf(newCertificate) === nodeId;
+    if (!isForThisHost) throw new Error("the certificate that arrived is not this host's");
+    if (
+      this.#isStopped ||
+      Date.parse(newCertificate.validTo) <= Date.parse(currentCertificate.validTo)
+    )
       return;
-    replaceFile(this.#dependencies.files.certFile, next.toString());
+    replaceFile(this.#dependencies.files.certFile, newCertificate.toString());
     this.#dependencies.reload();
-    this.#dependencies.log('info', `renewed the certificate of this host until ${next.validTo}`);
+    this.#dependencies.log(
+      'info',
+      `renewed the certificate of this host until ${newCertificate.validTo}`,
+    );
   }
 
   async #answer(request: Request, caller: X509Certificate | null): Promise<Answer> {
     const { credentials, isMember, electionMs, log } = this.#dependencies;
-    const directory = this.#directory;
+    const directory = this.#authorityDirectory;
     const { nodeId } = this.#identity;
     if (request.type === 'join') {
       if (!this.#isIssuer) throw identityError(`"${nodeId}" lacks the CA's key, or runs PBFT`);
-      const certificatePem = await grants.redeem(directory, request, isMember);
+      const certificatePem = await grants.redeemJoinToken(directory, request, isMember);
       log('info', `granted a certificate to "${request.host}", which presented a join token`);
       return { certificatePem, crlPem: this.#readSigned(), electionMs };
     }
@@ -235,15 +256,15 @@ export class Renewal {
       throw identityError('the certificate has expired, was revoked, or is from another CA');
     }
     if (request.type === 'notify') {
-      this.#issuer = nodeIdOf(caller);
-      this.#triedMs = 0;
+      this.#issuerHost = nodeIdOf(caller);
+      this.#lastAttemptAtMs = 0;
       return {};
     }
     const crlPem = credentials.revocationList?.pem;
-    if (!this.#isIssuer) return { crlPem, issuer: this.#issuer };
-    grants.remember(directory, caller);
-    if (!grants.isDue(caller)) return { crlPem, issuer: nodeId };
-    const certificatePem = await grants.renew(directory, caller, isMember);
+    if (!this.#isIssuer) return { crlPem, issuer: this.#issuerHost };
+    grants.recordIssuedIfMissing(directory, caller);
+    if (!grants.isRenewalDue(caller)) return { crlPem, issuer: nodeId };
+    const certificatePem = await grants.renewCertificate(directory, caller, isMember);
     return { crlPem, issuer: nodeId, certificatePem };
   }
 }

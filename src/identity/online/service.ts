@@ -5,16 +5,16 @@ import type { TLSSocket } from 'node:tls';
 import { DwcpError } from '../../util/errors.ts';
 import {
   type Answer,
-  EXCHANGE_WITHIN_MS,
+  EXCHANGE_TIMEOUT_MS,
   REQUEST_BYTES_MAX,
   type Request,
-  readLine,
+  readJsonLine,
   requestSchema,
 } from './exchange.ts';
 
 const CONNECTIONS_MAX = 64;
 /** Refusals are answered and logged no faster than this. Valid requests do not wait for them. */
-export const REFUSAL_EVERY_MS = 250;
+export const REFUSAL_INTERVAL_MIN_MS = 250;
 
 export interface ServiceDependencies {
   /** `caller` is the client's certificate, if our CA signed it and it has not expired. */
@@ -24,8 +24,8 @@ export interface ServiceDependencies {
 
 export class AuthorityService {
   readonly #dependencies: ServiceDependencies;
-  readonly #open = new Set<TLSSocket>();
-  #nextRefusalMs = 0;
+  readonly #openSockets = new Set<TLSSocket>();
+  #nextRefusalAtMs = 0;
 
   constructor(dependencies: ServiceDependencies) {
     this.#dependencies = dependencies;
@@ -33,13 +33,13 @@ export class AuthorityService {
 
   serve(socket: TLSSocket): void {
     // Dropping the oldest keeps idle connections from locking hosts out.
-    const [oldest] = this.#open.size < CONNECTIONS_MAX ? [] : this.#open;
+    const [oldest] = this.#openSockets.size < CONNECTIONS_MAX ? [] : this.#openSockets;
     if (oldest !== undefined) this.#drop(oldest);
-    this.#open.add(socket);
-    const timer = setTimeout(() => this.#drop(socket), EXCHANGE_WITHIN_MS);
+    this.#openSockets.add(socket);
+    const timer = setTimeout(() => this.#drop(socket), EXCHANGE_TIMEOUT_MS);
     socket.once('close', () => {
       clearTimeout(timer);
-      this.#open.delete(socket);
+      this.#openSockets.delete(socket);
     });
     this.#answer(socket).then(
       (answer) => socket.end(`${JSON.stringify(answer)}\n`),
@@ -48,25 +48,25 @@ export class AuthorityService {
   }
 
   close(): void {
-    for (const socket of this.#open) this.#drop(socket);
+    for (const socket of this.#openSockets) this.#drop(socket);
   }
 
   #drop(socket: TLSSocket): void {
-    this.#open.delete(socket);
+    this.#openSockets.delete(socket);
     socket.destroy();
   }
 
   async #answer(socket: TLSSocket): Promise<Answer> {
     const from = socket.remoteAddress ?? '';
-    const request = requestSchema.parse(await readLine(socket, REQUEST_BYTES_MAX));
+    const request = requestSchema.parse(await readJsonLine(socket, REQUEST_BYTES_MAX));
     const caller = socket.authorized ? (socket.getPeerX509Certificate() ?? null) : null;
     try {
       return await this.#dependencies.answer(request, caller);
     } catch (error) {
       const nowMs = performance.now();
-      const waitMs = Math.max(0, this.#nextRefusalMs - nowMs);
-      if (waitMs > CONNECTIONS_MAX * REFUSAL_EVERY_MS) throw error;
-      this.#nextRefusalMs = nowMs + waitMs + REFUSAL_EVERY_MS;
+      const waitMs = Math.max(0, this.#nextRefusalAtMs - nowMs);
+      if (waitMs > CONNECTIONS_MAX * REFUSAL_INTERVAL_MIN_MS) throw error;
+      this.#nextRefusalAtMs = nowMs + waitMs + REFUSAL_INTERVAL_MIN_MS;
       await delay(waitMs, null, { ref: false });
       const { message } = error as Error;
       this.#dependencies.onRefused(message, from);

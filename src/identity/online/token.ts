@@ -15,7 +15,7 @@ export interface JoinToken {
   readonly secret: string;
 }
 
-const PREFIX = 'dwcp1-';
+const TOKEN_PREFIX = 'dwcp1-';
 const PIN_BYTES = 32;
 export const SECRET_BYTES = 16;
 const CHECKSUM_BYTES = 4;
@@ -24,7 +24,7 @@ export function sha256(data: string | Uint8Array): string {
   return createHash('sha256').update(data).digest('hex');
 }
 
-export function pinOf(authority: string | Uint8Array): string {
+export function authorityPinOf(authority: string | Uint8Array): string {
   return sha256(new X509Certificate(authority).raw);
 }
 
@@ -32,23 +32,31 @@ export function encodeToken(token: JoinToken): string {
   const names = [token.host, token.issuer, formatAddress(token.address)].join(' ');
   const body = Buffer.concat([Buffer.from(token.pin + token.secret, 'hex'), Buffer.from(names)]);
   const checksum = Buffer.from(sha256(body), 'hex').subarray(0, CHECKSUM_BYTES);
-  return PREFIX + Buffer.concat([body, checksum]).toString('base64url');
+  return TOKEN_PREFIX + Buffer.concat([body, checksum]).toString('base64url');
 }
 
 /** Ignores white space, which a terminal or a mail program may have added. */
 export function decodeToken(pasted: string): JoinToken {
   const text = pasted.replace(/\s/g, '');
-  if (!text.startsWith(PREFIX)) throw invalidTokenError(`it does not begin with "${PREFIX}"`);
-  const body = Buffer.from(text.slice(PREFIX.length), 'base64url').subarray(0, -CHECKSUM_BYTES);
-  const end = PIN_BYTES + SECRET_BYTES;
-  const [first, second, third] = body.subarray(end).toString().split(' ');
-  const [host, issuer, at] = [nodeId.read(first), nodeId.read(second), address.read(third)];
-  if (host !== null && issuer !== null && at !== null) {
+  if (!text.startsWith(TOKEN_PREFIX))
+    throw invalidTokenError(`it does not begin with "${TOKEN_PREFIX}"`);
+  const body = Buffer.from(text.slice(TOKEN_PREFIX.length), 'base64url').subarray(
+    0,
+    -CHECKSUM_BYTES,
+  );
+  const secretEnd = PIN_BYTES + SECRET_BYTES;
+  const [first, second, third] = body.subarray(secretEnd).toString().split(' ');
+  const [host, issuer, issuerAddress] = [
+    nodeId.read(first),
+    nodeId.read(second),
+    address.read(third),
+  ];
+  if (host !== null && issuer !== null && issuerAddress !== null) {
     const [pin, secret] = [
       body.toString('hex', 0, PIN_BYTES),
-      body.toString('hex', PIN_BYTES, end),
+      body.toString('hex', PIN_BYTES, secretEnd),
     ];
-    const token = { host, issuer, address: at, pin, secret };
+    const token = { host, issuer, address: issuerAddress, pin, secret };
     if (encodeToken(token) === text) return token;
   }
   throw invalidTokenError('it was altered or cut short');

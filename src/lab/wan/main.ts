@@ -14,7 +14,7 @@ import { type Wan, withWan } from './wan.ts';
 
 const EXIT_USAGE = 2;
 
-function profileOf(name: string): WanProfile {
+function parseProfileName(name: string): WanProfile {
   if (name in PROFILES) return name as WanProfile;
   throw new DwcpError('ERR_DWCP_USAGE', `no profile "${name}"`, {
     hint: `There are: ${Object.keys(PROFILES).join(', ')}.`,
@@ -22,7 +22,7 @@ function profileOf(name: string): WanProfile {
 }
 
 /** The link program validates the keys and values. */
-function changeOf(args: readonly string[]): Partial<WanShape> {
+function parseShapeChange(args: readonly string[]): Partial<WanShape> {
   return Object.fromEntries(
     args.map((arg) => {
       const [key = '', value = ''] = arg.split('=');
@@ -32,15 +32,15 @@ function changeOf(args: readonly string[]): Partial<WanShape> {
 }
 
 /** Resolves with the exit code that a shell would give. */
-function runIn(wan: Wan, command: readonly string[]): Promise<number> {
+function runOnHostA(wan: Wan, command: readonly string[]): Promise<number> {
   const [first = '', ...rest] = [...wan.enter.a, ...command];
-  const hosts = {
+  const labVariables = {
     LAB_A: wan.a,
     LAB_B: wan.b,
     LAB_ADDRESS_A: wan.addresses.a,
     LAB_ADDRESS_B: wan.addresses.b,
   };
-  const child = spawn(first, rest, { stdio: 'inherit', env: { ...process.env, ...hosts } });
+  const child = spawn(first, rest, { stdio: 'inherit', env: { ...process.env, ...labVariables } });
   return new Promise((resolve, reject) => {
     child.once('error', reject);
     child.once('exit', (code, signal) =>
@@ -55,7 +55,7 @@ async function runInteractively(wan: Wan): Promise<number> {
   for await (const line of createInterface({ input: process.stdin })) {
     const [verb, ...args] = line.trim().split(/\s+/);
     try {
-      if (verb === 'set') await wan.set(changeOf(args));
+      if (verb === 'set') await wan.set(parseShapeChange(args));
       else if (verb === 'stats') console.log(JSON.stringify(await wan.stats()));
       else console.error('commands are: set KEY=VALUE..., stats; end of input ends the link');
     } catch (error) {
@@ -68,20 +68,20 @@ async function runInteractively(wan: Wan): Promise<number> {
 
 async function main(): Promise<number> {
   const args = process.argv.slice(2);
-  const at = args.indexOf('--');
-  const command = at < 0 ? [] : args.slice(at + 1);
+  const separatorIndex = args.indexOf('--');
+  const command = separatorIndex < 0 ? [] : args.slice(separatorIndex + 1);
   const { values, positionals } = parseArgs({
-    args: at < 0 ? args : args.slice(0, at),
+    args: separatorIndex < 0 ? args : args.slice(0, separatorIndex),
     options: {
       profile: { type: 'string', default: 'wan' },
       seed: { type: 'string', default: '1' },
     },
     allowPositionals: true,
   });
-  const profile = profileOf(values.profile);
+  const profile = parseProfileName(values.profile);
   return await withWan({ profile, seed: Number(values.seed) }, async (wan) => {
-    if (positionals.length > 0) await wan.set(changeOf(positionals));
-    return await (command.length > 0 ? runIn(wan, command) : runInteractively(wan));
+    if (positionals.length > 0) await wan.set(parseShapeChange(positionals));
+    return await (command.length > 0 ? runOnHostA(wan, command) : runInteractively(wan));
   });
 }
 

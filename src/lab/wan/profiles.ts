@@ -26,14 +26,19 @@ const QUEUE_BYTES_MIN = 64 * 1500;
 export type WanProfile = 'metro' | 'wan' | 'long' | 'bad';
 
 export const PROFILES: Readonly<Record<WanProfile, WanShape>> = {
-  metro: link({ rateBitsPerSec: 1e9, roundTripMs: 10 }),
-  wan: link({ rateBitsPerSec: 100e6, roundTripMs: 40, lossPercent: 0.1 }),
-  long: link({ rateBitsPerSec: 200e6, roundTripMs: 150, lossPercent: 0.5 }),
-  bad: link({ rateBitsPerSec: 20e6, roundTripMs: 200, lossPercent: 2, burstPackets: 8 }),
+  metro: shapeWithDefaults({ rateBitsPerSec: 1e9, roundTripMs: 10 }),
+  wan: shapeWithDefaults({ rateBitsPerSec: 100e6, roundTripMs: 40, lossPercent: 0.1 }),
+  long: shapeWithDefaults({ rateBitsPerSec: 200e6, roundTripMs: 150, lossPercent: 0.5 }),
+  bad: shapeWithDefaults({
+    rateBitsPerSec: 20e6,
+    roundTripMs: 200,
+    lossPercent: 2,
+    burstPackets: 8,
+  }),
 };
 
 /** Fills in the defaults: no jitter, no loss, and a queue of one bandwidth-delay product. */
-export function link(
+export function shapeWithDefaults(
   overrides: Partial<WanShape> & Pick<WanShape, 'rateBitsPerSec' | 'roundTripMs'>,
 ): WanShape {
   return {
@@ -41,13 +46,13 @@ export function link(
     lossPercent: 0,
     burstPackets: 1,
     badLossPercent: 100,
-    queueBytes: queueOf(overrides.rateBitsPerSec, overrides.roundTripMs),
+    queueBytes: queueBytesFor(overrides.rateBitsPerSec, overrides.roundTripMs),
     reorder: false,
     cut: false,
     ...overrides,
   };
 }
 
-function queueOf(rateBitsPerSec: number, roundTripMs: number): number {
+function queueBytesFor(rateBitsPerSec: number, roundTripMs: number): number {
   return Math.max(QUEUE_BYTES_MIN, Math.round((rateBitsPerSec / 8) * (roundTripMs / 1000)));
 }

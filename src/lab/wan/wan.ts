@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { z } from 'zod';
+import { checkout } from '../../util/checkout.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { checkout } from '../../system/checkout.ts';
-import { cleanedUp } from '../interruption.ts';
+import { withCleanUp } from '../interruption.ts';
 import { PROFILES, type WanProfile, type WanShape } from './profiles.ts';
 
 export type WanSide = 'a' | 'b';
@@ -70,25 +70,25 @@ export interface WanStats {
   readonly cpuSeconds: number;
 }
 
-const count = z.number().int().nonnegative();
+const countSchema = z.number().int().nonnegative();
 
 const directionSchema: z.ZodType<WanDirectionStats> = z.object({
-  packets: count,
-  bytes: count,
-  deliveredPackets: count,
-  deliveredBytes: count,
-  lostPackets: count,
-  lostRuns: count,
-  queueDrops: count,
-  cutDrops: count,
-  overruns: count,
-  refused: count,
-  deviceDrops: count,
-  largestPacketBytes: count,
-  queueBytes: count,
-  queueBytesMax: count,
-  lateUsSum: count,
-  lateUsMax: count,
+  packets: countSchema,
+  bytes: countSchema,
+  deliveredPackets: countSchema,
+  deliveredBytes: countSchema,
+  lostPackets: countSchema,
+  lostRuns: countSchema,
+  queueDrops: countSchema,
+  cutDrops: countSchema,
+  overruns: countSchema,
+  refused: countSchema,
+  deviceDrops: countSchema,
+  largestPacketBytes: countSchema,
+  queueBytes: countSchema,
+  queueBytesMax: countSchema,
+  lateUsSum: countSchema,
+  lateUsMax: countSchema,
 });
 
 const hostSchema = z.object({ namespace: z.string(), address: z.string() });
@@ -107,36 +107,38 @@ const programMessageSchema = z.discriminatedUnion('type', [
 
 type ProgramMessage = z.infer<typeof programMessageSchema>;
 
-const PROGRAM = join(checkout, 'build/lab/wan-link');
-const HINT =
+const LINK_EMULATOR_PATH = join(checkout, 'build/lab/wan-link');
+const PREREQUISITES_HINT =
   'A link needs root, network namespaces, /dev/net/tun, and "npm run build" in a checkout.';
 
 export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> {
   const shape = typeof profile === 'string' ? PROFILES[profile] : profile;
-  const program = new LinkProgram([`seed=${seed}`, ...argv(shape)]);
+  const program = new LinkEmulatorProcess([`seed=${seed}`, ...shapeArguments(shape)]);
   const ready = await program.next();
-  if (ready.type !== 'ready') throw unexpected(ready);
+  if (ready.type !== 'ready') throw unexpectedReplyError(ready);
   const ask = async (command: string): Promise<ProgramMessage> => {
     const reply = await program.ask(command);
     if (reply.type === 'error') throw new DwcpError('ERR_DWCP_USAGE', reply.message);
     return reply;
   };
-  const enter = (name: string): string[] => ['nsenter', `--net=/run/netns/${name}`, '--'];
+  const nsenterPrefix = (name: string): string[] => ['nsenter', `--net=/run/netns/${name}`, '--'];
   return {
     shape,
     a: ready.a.namespace,
     b: ready.b.namespace,
     addresses: { a: ready.a.address, b: ready.b.address },
-    enter: { a: enter(ready.a.namespace), b: enter(ready.b.namespace) },
+    enter: { a: nsenterPrefix(ready.a.namespace), b: nsenterPrefix(ready.b.namespace) },
     realtime: ready.realtime,
     set: async (change, direction) => {
       await ask(
-        ['set', ...(direction === undefined ? [] : [direction]), ...argv(change)].join(' '),
+        ['set', ...(direction === undefined ? [] : [direction]), ...shapeArguments(change)].join(
+          ' ',
+        ),
       );
     },
     stats: async () => {
       const reply = await ask('stats');
-      if (reply.type !== 'stats') throw unexpected(reply);
+      if (reply.type !== 'stats') throw unexpectedReplyError(reply);
       return { ab: reply.ab, ba: reply.ba, cpuSeconds: reply.cpuSeconds };
     },
     stop: () => program.stop(),
@@ -146,48 +148,51 @@ export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> 
 /** Runs `work` on a WAN, and stops the WAN afterwards, even on a signal. */
 export async function withWan<T>(options: WanOptions, work: (wan: Wan) => Promise<T>): Promise<T> {
   const wan = await startWan(options);
-  return await cleanedUp(
+  return await withCleanUp(
     () => wan.stop(),
     () => work(wan),
   );
 }
 
-function argv(shape: Partial<WanShape>): string[] {
+function shapeArguments(shape: Partial<WanShape>): string[] {
   return Object.entries(shape).map(([key, value]) => `${key}=${Number(value)}`);
 }
 
-function unexpected(reply: ProgramMessage): DwcpError {
+function unexpectedReplyError(reply: ProgramMessage): DwcpError {
   const message = reply.type === 'error' ? reply.message : `unexpected answer "${reply.type}"`;
   return new DwcpError('ERR_DWCP_PROTOCOL', `wan-link: ${message}`);
 }
 
-interface Waiter {
+interface ReplyWaiter {
   readonly resolve: (reply: ProgramMessage) => void;
   readonly reject: (error: DwcpError) => void;
 }
 
 /** The program answers each command with one line, in order. */
-class LinkProgram {
+class LinkEmulatorProcess {
   readonly #process: ChildProcessByStdio<Writable, Readable, Readable>;
-  readonly #waiting: Waiter[] = [];
-  readonly #ended: Promise<unknown>;
+  readonly #replyWaiters: ReplyWaiter[] = [];
+  readonly #whenExited: Promise<unknown>;
   #stderrText = '';
   #hasEnded = false;
 
   constructor(args: readonly string[]) {
     // The link is detached, so that Ctrl-C reaches only this process, which then stops the link
     // cleanly.
-    this.#process = spawn(PROGRAM, args, { stdio: ['pipe', 'pipe', 'pipe'], detached: true });
+    this.#process = spawn(LINK_EMULATOR_PATH, args, {
+      stdio: ['pipe', 'pipe', 'pipe'],
+      detached: true,
+    });
     this.#process.stderr.setEncoding('utf8').on('data', (text: string) => {
       this.#stderrText = (this.#stderrText + text).slice(-1000);
     });
     // A write fails when the link has exited. The `close` handler below rejects the waiters.
     this.#process.stdin.on('error', () => undefined);
     createInterface({ input: this.#process.stdout }).on('line', (line) => this.#answer(line));
-    this.#ended = new Promise<void>((resolve) => {
+    this.#whenExited = new Promise<void>((resolve) => {
       const end = (why: string): void => {
         this.#hasEnded = true;
-        for (const waiter of this.#waiting.splice(0)) waiter.reject(this.#exitError(why));
+        for (const waiter of this.#replyWaiters.splice(0)) waiter.reject(this.#exitError(why));
         resolve();
       };
       this.#process.once('error', (error) => end(error.message));
@@ -202,16 +207,16 @@ class LinkProgram {
 
   next(): Promise<ProgramMessage> {
     if (this.#hasEnded) return Promise.reject(this.#exitError('it ended'));
-    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    return new Promise((resolve, reject) => this.#replyWaiters.push({ resolve, reject }));
   }
 
   async stop(): Promise<void> {
     this.#process.stdin.end();
-    await this.#ended;
+    await this.#whenExited;
   }
 
   #answer(line: string): void {
-    const waiter = this.#waiting.shift();
+    const waiter = this.#replyWaiters.shift();
     try {
       waiter?.resolve(programMessageSchema.parse(JSON.parse(line)));
     } catch (cause) {
@@ -221,6 +226,8 @@ class LinkProgram {
 
   #exitError(why: string): DwcpError {
     const reply = this.#stderrText.trim();
-    return new DwcpError('ERR_DWCP_UNSUPPORTED', reply || `wan-link: ${why}`, { hint: HINT });
+    return new DwcpError('ERR_DWCP_UNSUPPORTED', reply || `wan-link: ${why}`, {
+      hint: PREREQUISITES_HINT,
+    });
   }
 }

@@ -45,7 +45,7 @@ export interface Ownership {
    */
   hasCaughtUp?(): boolean;
   /** The highest ownership epoch that any VM had when it was removed from the log. */
-  highestEpochGone(): number;
+  highestRetiredEpoch(): number;
 }
 
 /**

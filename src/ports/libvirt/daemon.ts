@@ -74,7 +74,7 @@ export const MIGRATE_FLAGS = {
 /** libvirt's typed parameters, such as `destination_xml` and `migrate_uri`. */
 export type MigrateParameters = Readonly<Record<string, string>>;
 
-export interface Phase {
+export interface MigrationPhaseInput {
   readonly parameters: MigrateParameters;
   /** From the previous phase. May be empty. */
   readonly cookie: Uint8Array;
@@ -123,20 +123,25 @@ export interface LibvirtConnection {
   /** Adds only the metadata. Waits for a job of the domain. */
   defineSnapshot(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
   /** Deletes only the metadata. Waits for a job of the domain. */
-  forgetSnapshot(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
+  deleteSnapshotMetadata(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
 
   /** Refuses a domain that has snapshots. */
-  begin(domain: DomainId, flags: number, done: Completion<BeginResult>): void;
-  /** Starts the destination QEMU, and completes with the cookie for `perform`. */
-  prepare(phase: Phase, done: Completion<Uint8Array>): void;
+  beginMigration(domain: DomainId, flags: number, done: Completion<BeginMigrationResult>): void;
+  /** Starts the destination QEMU, and completes with the cookie for `performMigration`. */
+  prepareMigration(phase: MigrationPhaseInput, done: Completion<Uint8Array>): void;
   /** Completes once the source is paused and the destination QEMU has loaded the VM. */
-  perform(domain: DomainId, phase: Phase, done: Completion<void>): void;
+  performMigration(domain: DomainId, phase: MigrationPhaseInput, done: Completion<void>): void;
   /** Runs the destination QEMU. If cancelled, kills it instead and always fails. Sends no cookie. */
-  finish(name: string, flags: number, isCancelled: boolean, done: Completion<void>): void;
+  finishMigration(name: string, flags: number, isCancelled: boolean, done: Completion<void>): void;
   /** Ends the source QEMU, or if cancelled only the job. Sends no cookie. */
-  confirm(domain: DomainId, flags: number, isCancelled: boolean, done: Completion<void>): void;
+  confirmMigration(
+    domain: DomainId,
+    flags: number,
+    isCancelled: boolean,
+    done: Completion<void>,
+  ): void;
 
-  watch(listener: (event: LifecycleEvent) => void, done: Completion<void>): void;
+  watchLifecycle(listener: (event: LifecycleEvent) => void, done: Completion<void>): void;
   /**
    * Starts a keeper: a process that only holds this connection open and outlives the agent, so that
    * libvirt's job does too. `DomainHost.process(keeper).kill` ends it, and
@@ -158,7 +163,7 @@ export interface Snapshot {
   readonly isCurrent: boolean;
 }
 
-export interface BeginResult {
+export interface BeginMigrationResult {
   readonly xml: string;
   readonly cookie: Uint8Array;
 }

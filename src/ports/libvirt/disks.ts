@@ -2,22 +2,22 @@
 import type { Completion } from '../../util/errors.ts';
 import type { GuestDescription } from '../hypervisor.ts';
 import type { DiskHost, ProcessDisks } from '../vmm/disk-host.ts';
-import type { Target } from '../vmm/disk-images.ts';
+import type { TargetImage } from '../vmm/disk-images.ts';
 import type { DiskParameters } from '../vmm/disk-parameters.ts';
 import type { DiskSpace } from '../warnings.ts';
 
 export interface DomainDiskHost extends DiskHost {
   /** The targets of all migrations that are writing disks on this host. */
-  readonly reserved: Set<Target>;
+  readonly reserved: Set<TargetImage>;
   disksOf(pid: number): ProcessDisks;
   /** Absent if all hosts have the same files, and none is ever replaced. */
-  readonly contents?: DiskContents;
+  readonly contents?: ReadOnlyFileComparer;
   /** A dry run of receiving the disks. Absent in simulations. */
   checkTargets?(description: GuestDescription, done: Completion<DiskSpace | null>): void;
 }
 
 /** Compares the files that a VM only reads: backing files, discs and kernels. */
-export interface DiskContents {
+export interface ReadOnlyFileComparer {
   /**
    * `blocks` is QEMU's answer to `query-block`. Completes with the keys to add to the launch data.
    * Fails if the name of an image no longer leads to the file that QEMU has open.

@@ -8,7 +8,7 @@ import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
 import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
-import type { FindUnmet } from '../vmm/needs.ts';
+import type { FindUnmetNeeds } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
 import type { OnProgress } from '../vmm/progress.ts';
 import type { MemoryDigests, RamDigests } from '../vmm/ram.ts';
@@ -34,7 +34,7 @@ export interface DomainHost {
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;
-  readonly findUnmet: FindUnmet;
+  readonly findUnmetNeeds: FindUnmetNeeds;
   /** Throws unless this host allows everything in a peer's XML. */
   checkXml(domain: XmlElement): void;
   /**
@@ -58,7 +58,7 @@ export interface HookState extends Pick<DomainHook, 'problem'> {
    * From now on, libvirt leaves the owners of the domain's images in these files and directories
    * alone when its QEMU ends. Throws when the disk is full.
    */
-  keepOwners(uuid: string, places: readonly string[]): void;
+  preserveImageOwners(uuid: string, paths: readonly string[]): void;
 }
 
 /** A QEMU or a keeper. Neither is a child that the agent could wait for. */
@@ -67,7 +67,7 @@ export interface HostProcess {
   isAlive(): boolean;
   isFrozen(): boolean;
   /** A SIGTERM waits for the frozen process. */
-  isAskedToEnd(): boolean;
+  hasPendingSigterm(): boolean;
   /** SIGSTOP. Completes when every thread is stopped. */
   freeze(done: Completion<void>): void;
   thaw(): void;
@@ -124,7 +124,7 @@ export interface DomainRecords {
   takeMissedRecords(): readonly DomainRecord[];
   read(name: string): DomainRecord | null;
   /** Why a note that exists cannot be read, or null. */
-  problemWith(name: string): DwcpError | null;
+  readErrorOf(name: string): DwcpError | null;
   /** Throws when the disk is full. */
   write(record: DomainRecord): void;
   remove(name: string): void;
@@ -140,11 +140,11 @@ export interface SnapshotStore {
 }
 
 /** What a controller has stored with each Open vSwitch port of a domain, by MAC address. */
-export type PortData = Readonly<Record<string, string>>;
+export type SwitchPortData = Readonly<Record<string, string>>;
 
 export interface SwitchPorts {
-  read(uuid: string, done: Completion<PortData>): void;
-  write(uuid: string, data: PortData, done: Completion<void>): void;
+  read(uuid: string, done: Completion<SwitchPortData>): void;
+  write(uuid: string, data: SwitchPortData, done: Completion<void>): void;
 }
 
 export interface StreamSocket {
@@ -169,5 +169,5 @@ export interface DomainStreams {
   /** As `DestinationSlot.openFeeder`. */
   openFeeder(options: FeederOptions, pid: number): Feeder;
   /** Digests of a destination QEMU's own memory. */
-  openArrivedDigests(pid: number, of: IncomingOptions): RamDigests;
+  openArrivedDigests(pid: number, options: IncomingOptions): RamDigests;
 }

@@ -22,7 +22,7 @@ export interface DomainRam {
   /** Null if the QEMU has no shared RAM, or is gone. Asks neither QEMU nor libvirt. */
   find(pid: number): SharedRam | null;
   /** Says why the RAM that `find` found cannot be copied directly. Null if it can. */
-  obstacle(
+  findDirectObstacle(
     process: Pick<QemuProcess, 'reference' | 'execute'>,
     done: Completion<string | null>,
   ): void;
@@ -38,9 +38,9 @@ export interface DomainRam {
    */
   openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier;
   /** Whether KSM has merged pages of this QEMU. */
-  isMerged(pid: number): boolean;
+  hasKsmMergedPages(pid: number): boolean;
   /** Keeps other processes of QEMU's user from opening its RAM files. Throws when it cannot. */
-  restrict(pid: number): void;
+  restrictRamFiles(pid: number): void;
   offer(): RamOffer;
 }
 
@@ -50,7 +50,7 @@ export interface RamOffer {
   readonly isEnabled: boolean;
   readonly directUnderKvm: boolean;
   /** The host can track a QEMU's writes, as the source of a direct migration must. */
-  readonly canTrack: boolean;
+  readonly canTrackWrites: boolean;
   /** The memory to which no running VM is entitled. */
   readonly freeMemoryBytes: number;
   readonly directory: BackingDirectory;

@@ -21,7 +21,7 @@ export const LEASE_LIMITS = {
 } as const;
 
 /** Far more revisions than the survivors of a lost quorum can have missed. */
-export const RECOVERY_GAP: number = 2 ** 32;
+export const RECOVERY_REVISION_GAP: number = 2 ** 32;
 
 export interface DocumentWrite {
   readonly key: string;
@@ -65,13 +65,13 @@ export interface BatchReceipt extends BatchId {
   readonly results: readonly WriteResult[];
 }
 
-export interface Revision {
+export interface DocumentVersion {
   readonly revision: number;
   readonly text: string;
 }
 
-/** `now` is null if the document was deleted. */
-export type ChangeListener = (key: string, now: Revision | null) => void;
+/** `current` is null if the document was deleted. */
+export type DocumentChangeListener = (key: string, current: DocumentVersion | null) => void;
 
 /** One term of a lease. */
 export interface LeaseId {

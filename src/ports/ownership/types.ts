@@ -10,7 +10,7 @@
 import type { VoterKey } from '../group/signatures.ts';
 import type { BatchCommand, LeaseCommand } from './collections.ts';
 import type { RunReportCommand } from './history.ts';
-import type { WantedCommand } from './wanted.ts';
+import type { RunStatusCommand } from './wanted.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
 export interface VmOwnership {
@@ -165,7 +165,7 @@ export interface DocumentDraft {
 }
 
 /** The key prefix of the documents that define VMs. */
-export const DEFINITION_PREFIX = 'vm/';
+export const VM_DEFINITION_PREFIX = 'vm/';
 
 export type DocumentCommand =
   | ({ readonly type: 'put' } & DocumentDraft)
@@ -182,7 +182,7 @@ export type DocumentCommand =
  * documents (named texts in the log). The first release writes hexadecimal nonces and stores any
  * other nonce unchanged, so old and new replicas agree on which hosts were upgraded.
  */
-export const UPGRADED_MARK = 'v2';
+export const UPGRADED_NONCE_PREFIX = 'v2';
 
 /**
  * The log entry that switches the cluster's replicated data to format version 3; see
@@ -205,7 +205,7 @@ export type OwnershipCommand =
   | DocumentCommand
   | UpgradeCommand
   | RunReportCommand
-  | WantedCommand
+  | RunStatusCommand
   | BatchCommand
   | LeaseCommand
   /**

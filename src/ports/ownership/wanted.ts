@@ -1,7 +1,7 @@
 /** What the replicated log records about the end of a VM's run, and about its next start. */
 
 /** Of two reports about one run, the later in this list counts. The index is the encoded byte. */
-export const ENDINGS = [
+export const RUN_ENDINGS = [
   /** A failover took the VM from its fenced host. The epoch is the one in which it is to start. */
   'fenced',
   /** It ended with its host, or while no agent watched it. */
@@ -17,17 +17,17 @@ export const ENDINGS = [
   'stopped',
 ] as const;
 
-export type Ending = (typeof ENDINGS)[number];
+export type RunEnding = (typeof RUN_ENDINGS)[number];
 
 export interface RunEnd {
   readonly host: string;
   readonly epoch: number;
-  readonly ending: Ending;
+  readonly ending: RunEnding;
   /** The boot of `host` in which the run ended, if that is known. */
   readonly bootId: string | null;
 }
 
-export type WantedCommand =
+export type RunStatusCommand =
   | ({ readonly type: 'ended'; readonly vm: string } & RunEnd)
   /** Tells every host's status why the VM has not started. */
   | {

@@ -14,7 +14,7 @@ import type {
 import type { DigestKey } from '../memory.ts';
 import type { PageHost } from '../memory-process.ts';
 import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
-import type { ImagePlaces } from '../vmm/disk-images.ts';
+import type { ImagePathContext } from '../vmm/disk-images.ts';
 import type { MigrationSettings } from '../vmm/process.ts';
 import type { MemoryDigests, TrackedRam } from '../vmm/ram.ts';
 import type { DescribedLaunch } from '../vmm/source-disks.ts';
@@ -33,9 +33,9 @@ export interface GuestFiles {
   saveSettings(settings: MigrationSettings): void;
   forgetSettings(): void;
   /** Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its images. */
-  place(): void;
+  placeFiles(): void;
   /** Makes this QEMU's TPM state the one that the VM's next start uses. Absent in simulations. */
-  ownTpmState?(): void;
+  adoptTpmState?(): void;
   /** Records that dwcp no longer manages the VM, so that no later agent kills it as an orphan. */
   release(): void;
 }
@@ -46,14 +46,14 @@ export interface QemuInspector {
   readNeeds(knownNeeds: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
   /** Begins slow reads whose results `describeLaunch` will find cached. Absent in simulations. */
-  readAhead?(): void;
+  prefetchLaunchData?(): void;
   describeLaunch(options: MigrationRequestOptions, done: Completion<DescribedLaunch>): void;
   /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
   /** Fails when the VM differs from the one that `launch` describes. */
   checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void;
   commandLine(): readonly string[];
-  imagePlaces(): ImagePlaces;
+  imagePlaces(): ImagePathContext;
 }
 
 export interface RamProbe {
@@ -88,5 +88,5 @@ export interface SourceMemory {
    * equal one of their blocks be sent as references. Completes with an idempotent function that
    * stops this.
    */
-  shareKeptDisks(options: OutgoingOptions, done: Completion<() => void>): void;
+  referenceSharedDisks(options: OutgoingOptions, done: Completion<() => void>): void;
 }

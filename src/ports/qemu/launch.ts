@@ -28,7 +28,7 @@ export interface QemuLauncher {
    * Marks the QEMU's run directory so that the QEMU is never killed as an orphan. Write errors are
    * ignored.
    */
-  protect(reference: GuestReference): void;
+  protectFromOrphanKill(reference: GuestReference): void;
   /** One entry for each QEMU that an agent of this data directory has started or adopted. */
   runDirectories(): readonly RunDirectory[];
   /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */
@@ -59,7 +59,7 @@ export interface RunDirectory {
  */
 export interface DestinationSlot {
   /** What this host has to tell the operator so far. */
-  readonly remarks?: MigrationWarnings | null;
+  readonly warnings?: MigrationWarnings | null;
   /** The source offers to have dwcp copy the shared RAM itself, outside QEMU's migration stream. */
   readonly isDirectOffered: boolean;
   /**
@@ -71,7 +71,7 @@ export interface DestinationSlot {
    * `mapRam` works before `launch`, QEMU leaves the RAM alone while it starts, and the source can
    * wait for that start.
    */
-  readonly mayFillEarly: boolean;
+  readonly mayFillBeforeLaunch: boolean;
   /** The RAM was taken over from the QEMU of an earlier attempt at this migration. */
   readonly hasFormerRam: boolean;
   /**
@@ -96,7 +96,7 @@ export interface DestinationSlot {
    * Offers the disks that both hosts see, so that the source can send a memory page that equals a
    * block of such a disk as a reference to that block.
    */
-  offerKeptDisks(options: IncomingOptions): KeptDisksOffer;
+  offerSharedDisks(options: IncomingOptions): SharedDisksOffer;
   /** Digests of the current QEMU's own memory. */
   openDigests(key: DigestKey): RamDigests;
   /** Closes the agent's handles to the RAM. A live QEMU keeps its own. Idempotent. */
@@ -116,7 +116,7 @@ export interface LaunchedQemu {
   /** After the load, waits until the operator's network hook has ended. May call `done` at once. */
   awaitNetworkHook?(done: () => void): void;
   /** Fails if QEMU has lost a file or a network while it waited. */
-  readonly recheck?: (done: Completion<void>) => void;
+  readonly recheckResources?: (done: Completion<void>) => void;
 }
 
 export interface ArrivingGuest extends Guest {
@@ -127,7 +127,7 @@ export interface ArrivingGuest extends Guest {
    * Records that the VM's current images are now on this host. Throws when the record cannot be
    * written.
    */
-  settle(): void;
+  recordImagesHere(): void;
   arrivePaused(done: Completion<Guest>): void;
 }
 
@@ -142,7 +142,7 @@ export interface IncomingQemu extends IncomingGuest {
   detach(): void;
 }
 
-export interface KeptDisksOffer {
+export interface SharedDisksOffer {
   /** For each shared disk file, the key in hex with which both hosts hash its blocks. */
   readonly secrets: Readonly<Record<string, string>>;
   close(): void;

@@ -133,11 +133,11 @@ export type ReceiveEvent = { readonly type: 'failed'; readonly error: DwcpError 
  * The path of a unix socket, or the descriptor of an open connection. A descriptor is duplicated,
  * and each transfer carries only one direction of its connection: nothing is written back.
  */
-export type LocalEnd = string | number;
+export type LocalEndpoint = string | number;
 
 export interface ByteSendOptions extends TransferName {
   /** If this is a path, the sender listens on it and accepts exactly one connection. */
-  readonly listenPath: LocalEnd;
+  readonly listenPath: LocalEndpoint;
   readonly windowBytes: number;
 }
 
@@ -156,7 +156,7 @@ export type ByteSendEvent =
 
 export interface ByteReceiveOptions extends TransferName {
   /** If this is a path, the receiver connects to it. Bytes are written in order. */
-  readonly connectPath: LocalEnd;
+  readonly connectPath: LocalEndpoint;
   readonly windowBytes: number;
 }
 

@@ -7,7 +7,7 @@ import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { DigestKey, Digests } from '../memory.ts';
 import type { BulkLink, PageSendCounters, PageSendOptions } from '../transport.ts';
 import type { VolumeHost } from '../volumes.ts';
-import type { ImageStore, Target } from './disk-images.ts';
+import type { ImageStore, TargetImage } from './disk-images.ts';
 import type { CopiedDisk, OutgoingDisk } from './disk-parameters.ts';
 
 /**
@@ -41,7 +41,7 @@ export interface DiskHost extends ImageStore {
    * If `target.holds` is `zeros`, the image is created, on top of its base image if that can be
    * opened.
    */
-  openWriter(target: Target, digestKey: DigestKey, done: Completion<DiskWriter>): void;
+  openWriter(target: TargetImage, digestKey: DigestKey, done: Completion<DiskWriter>): void;
   /**
    * Tells the destination that the source is ready to receive the hashes of its existing blocks.
    * The destination must wait for this, because a transfer fails if its receiver is not open yet.
@@ -82,7 +82,7 @@ export interface DiskReader extends Closable {
    * Completes when the hashes of the destination's existing blocks have all arrived. Call it only
    * if the destination announced them with `isSurveyed`.
    */
-  awaitSurvey(done: Completion<void>): void;
+  awaitBlockHashes(done: Completion<void>): void;
   /**
    * Reads the selected blocks and completes when the last is queued for sending. Fails if the
    * destination uses its own copy of a read-only medium, such as an ISO, and a block of that copy
@@ -122,7 +122,7 @@ export interface DiskWriter {
    * Reads the whole image to compute its digests, and sends the hashes of its blocks to the source,
    * which can then skip equal blocks. If `hasHashes` is false, only an end marker is sent.
    */
-  survey(hasHashes: boolean, done: Completion<void>): void;
+  sendBlockHashes(hasHashes: boolean, done: Completion<void>): void;
   /** Makes the received blocks durable. Does nothing if none arrived since the last flush. */
   flush(done: Completion<void>): void;
   /**

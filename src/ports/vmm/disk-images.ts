@@ -25,7 +25,7 @@ export interface FreeSpace {
 }
 
 /** Read-only queries about image files. */
-export interface ImageFacts {
+export interface ImageFileQueries {
   /** Returns the facts about an image, or null if the path is neither a file nor a block device. */
   inspect(file: string): FoundImage | null;
   /** An id that is the same for every path to one file or block device. Null for anything else. */
@@ -42,14 +42,14 @@ export interface ImageFacts {
    * Why no image can be created under this path, or null if one can. Missing directories are an
    * obstacle only for a path that the operator chose; dwcp creates them for its own paths.
    */
-  pathObstacle(file: string, isOperatorsPath: boolean): string | null;
+  whyCannotCreate(file: string, isOperatorsPath: boolean): string | null;
   freeSpaceFor(file: string): FreeSpace;
 }
 
 /** A hash of samples for each readable file. Files with equal hashes are probably copies of each other. */
 export type ImageFingerprints = ReadonlyMap<string, string>;
 
-export interface ImageFiles extends ImageFacts {
+export interface ImageFiles extends ImageFileQueries {
   sample(files: readonly string[], done: Completion<ImageFingerprints>): void;
   /** Creates an empty file unless there is one. Its name is durable on return. */
   create(file: string): void;
@@ -90,7 +90,7 @@ export interface ImageRecord {
 export interface StoredRecord extends ImageRecord {
   /** The path of the record file. */
   readonly path: string;
-  /** The image's path-independent id, from `ImageFacts.identityOf`. */
+  /** The image's path-independent id, from `ImageFileQueries.identityOf`. */
   readonly identity: string | null;
 }
 
@@ -124,7 +124,7 @@ export interface ImageRecordStore extends RecordedImages {
 
 /** A read-only view of image files and records, for code that makes decisions about them. */
 export interface ImageView {
-  readonly files: ImageFacts;
+  readonly files: ImageFileQueries;
   readonly records: RecordedImages;
 }
 
@@ -134,7 +134,7 @@ export interface ImageStore extends ImageView {
 }
 
 /** The image in which an incoming disk is written. */
-export interface Target extends IncomingDisk, Pick<ImageRecord, 'label'> {
+export interface TargetImage extends IncomingDisk, Pick<ImageRecord, 'label'> {
   readonly file: string;
   /** What the image contains before the disk is copied into it. `zeros`: it does not exist yet. */
   readonly holds: ExistingContent;
@@ -157,7 +157,7 @@ export interface PlacedImage {
 }
 
 /** A disk that a VM writes to. */
-export interface WrittenDisk {
+export interface WritableDisk {
   /** A path, or `PROTOCOL:NAME` for a network disk. */
   readonly location: string;
   /** The servers of a network disk. Empty if a configuration file names them. */
@@ -168,7 +168,7 @@ export interface WrittenDisk {
   readonly isShareable: boolean;
 }
 
-export interface ImagePlaces {
+export interface ImagePathContext {
   /** Resolves a relative name against QEMU's working directory. */
   readonly resolve: (file: string) => string;
   readonly sharedFiles: ReadonlySet<string>;

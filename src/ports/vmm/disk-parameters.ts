@@ -41,15 +41,15 @@ export interface CopiedDisk extends DiskDescription {
    * For the source itself: the image and its backing files as QEMU has them open. Absent if `file`
    * and its header lead to the same files.
    */
-  readonly layers?: readonly Layer[] | undefined;
+  readonly layers?: readonly ImageLayer[] | undefined;
 }
 
-export interface Layer {
+export interface ImageLayer {
   readonly file: string;
   readonly format: string;
 }
 
-export interface BackingLayer extends Layer {
+export interface BackingLayer extends ImageLayer {
   readonly likeness: string;
 }
 

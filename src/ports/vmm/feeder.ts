@@ -7,7 +7,7 @@ import type { ByteReceiveEvent, DedicatedConnection } from '../transport.ts';
 export interface FeederOptions {
   readonly incoming: IncomingOptions;
   /** The socket on which QEMU listens for the stream. */
-  readonly qemuPath: string;
+  readonly qemuSocketPath: string;
   readonly onEvent: (event: ByteReceiveEvent) => void;
   /** Called when QEMU drops its stream. A fresh QEMU may then take over through `replace`. */
   readonly onLost: () => void;
@@ -16,9 +16,9 @@ export interface FeederOptions {
 /** Brings QEMU's migration stream from the link to the waiting QEMU. */
 export interface Feeder {
   /** The source may send the pages separately, to be written straight into QEMU's memory. */
-  readonly takesPages?: boolean;
+  readonly acceptsSeparatePages?: boolean;
   /** True while a replacement QEMU could still get the whole VM, be it by starting over. */
-  readonly isRepeatable: boolean;
+  readonly canFeedReplacement: boolean;
   /** Part of the stream may be lost with QEMU, so that only a new stream can replace it. */
   readonly hasBegun?: boolean;
   /**
@@ -29,7 +29,7 @@ export interface Feeder {
   /** Sends the destination QEMU's replies (its return path) to the source. */
   sendToSource(bytes: Uint8Array): void;
   /** Directs the stream to a replacement QEMU. Throws if none listens, or the stream has begun. */
-  replace(qemuPath: string): void;
+  replace(qemuSocketPath: string): void;
   /**
    * Returns the digests of the RAM that was fed to QEMU, which stay valid after
    * `close`. Null before QEMU has all of its RAM, and when the stream could not be parsed.

@@ -24,10 +24,15 @@ export interface QemuAllowed {
 }
 
 /** The default of `qemu.allow.directories`. */
-export const ALLOWED_DIRECTORIES: readonly string[] = ['/run', '/var/log', '/var/tmp', '/tmp'];
+export const DEFAULT_ALLOWED_DIRECTORIES: readonly string[] = [
+  '/run',
+  '/var/log',
+  '/var/tmp',
+  '/tmp',
+];
 
 /** The default of `migrations.directUnderKvm`. */
-export const DIRECT_UNDER_KVM: boolean = true;
+export const DEFAULT_DIRECT_UNDER_KVM: boolean = true;
 
 /** How this host connects the VMs that it starts or receives. */
 export interface NetworkSettings {
@@ -43,13 +48,13 @@ export interface QemuSettings {
   readonly network?: Partial<NetworkSettings> | undefined;
   readonly qemu?: QemuBinary | undefined;
   /**
-   * Whether dwcp may copy the shared RAM of KVM guests itself; default {@link DIRECT_UNDER_KVM}.
+   * Whether dwcp may copy the shared RAM of KVM guests itself; default {@link DEFAULT_DIRECT_UNDER_KVM}.
    */
   readonly directUnderKvm?: boolean | undefined;
 }
 
 /** The machine types and CPU features that a host's QEMU supports. An absent key means unknown. */
-export interface QemuOffer {
+export interface QemuCapabilities {
   /** The values that this QEMU supports for each key of `GuestDescription.machine`. */
   readonly machine: Readonly<Record<string, readonly string[]>>;
   /**
@@ -60,7 +65,7 @@ export interface QemuOffer {
 
 export interface QemuProbe {
   /** Queries QEMU's capabilities. Completes when it answers or after a few seconds; never fails. */
-  ask(done: Completion<void>): void;
+  queryCapabilities(done: Completion<void>): void;
   /** The capabilities that QEMU reported. Empty until it has answered. */
-  offer(): QemuOffer;
+  offer(): QemuCapabilities;
 }

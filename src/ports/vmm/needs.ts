@@ -8,7 +8,7 @@ export interface FileNeed {
   /** The user, as a name or `UID:GID`, who must be able to write to it. */
   readonly writer?: string | undefined;
   /** The pid of a waiting QEMU. The path must still lead to a file that it has open. */
-  readonly openIn?: number | undefined;
+  readonly openInPid?: number | undefined;
 }
 
 export interface InterfaceNeed {
@@ -55,7 +55,10 @@ export interface UnmetNeed {
 }
 
 /** Changes nothing on the host. */
-export type FindUnmet = (needs: readonly Need[], done: Completion<readonly UnmetNeed[]>) => void;
+export type FindUnmetNeeds = (
+  needs: readonly Need[],
+  done: Completion<readonly UnmetNeed[]>,
+) => void;
 
 /** `check` is the dry run of a migration, also for a plan. `start` includes failover. */
 export type NeedsCheckOccasion = 'check' | 'migration' | 'cutover' | 'start';

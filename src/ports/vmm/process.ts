@@ -10,12 +10,12 @@ import type { DedicatedConnection } from '../transport.ts';
 
 export type QmpArguments = Readonly<Record<string, unknown>>;
 
-export type Parameter = string | number | boolean;
+export type QmpParameterValue = string | number | boolean;
 
 export interface MigrationSettings {
   readonly capabilities: Readonly<Record<string, boolean>>;
   /** Only numbers, switches and texts. QEMU cannot unset a parameter that is a list. */
-  readonly parameters: Readonly<Record<string, Parameter>>;
+  readonly parameters: Readonly<Record<string, QmpParameterValue>>;
 }
 
 export interface QmpEvent {

@@ -4,7 +4,7 @@
  */
 
 /** No start or exit is awaited for longer, whatever its progress. */
-export const PROGRESS_MS_MAX = 3_600_000;
+export const SLOW_PROCESS_WAIT_MS_MAX = 3_600_000;
 
 /** A process that is still starting or exiting, and has made progress since its last report. */
 export interface SlowProcess {

@@ -48,5 +48,5 @@ export interface MemoryDigests extends RamDigests {
   /**
    * A message that says which guest memory these digests do not cover, or null if they cover all.
    */
-  readonly uncompared: string | null;
+  readonly coverageWarning: string | null;
 }

@@ -29,17 +29,17 @@ export interface SourceDisks {
     done: Completion<OutgoingMigration>,
   ): void;
   /** Stops the NBD server that dwcp started in QEMU, if any, and removes its dirty bitmaps. */
-  stopServer(done: Completion<void>): void;
+  stopNbdServer(done: Completion<void>): void;
   /**
    * Starts and stops the NBD server as a test. QEMU has only one, and there is no other way to
    * learn whether another program uses it.
    */
-  tryServer(done: Completion<void>): void;
+  probeNbdServer(done: Completion<void>): void;
   /** Removes the NBD server and dirty bitmaps that an agent left in QEMU by dying mid-migration. */
   removeLeftovers(done: Completion<void>): void;
   /**
    * Records that the disk images which the VM has open hold its current data. Throws if the record
    * cannot be written.
    */
-  settle(): void;
+  recordImagesHere(): void;
 }

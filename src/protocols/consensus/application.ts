@@ -10,7 +10,7 @@ export interface Application {
 }
 
 /** A replicated state machine for hosts that do not trust each other: every command is signed by its author. */
-export interface AuthoredApplication {
+export interface SignedCommandApplication {
   /** Must not throw. An invalid command is reported in the result. `author` is a host id. */
   execute(command: Uint8Array, author: string): Uint8Array;
   /** Must return identical bytes for the same state on every replica. */
@@ -25,7 +25,7 @@ export interface SnapshotDigest {
    * Hashes the parts as one, over many turns of the event loop, and copies them to `into`. Without
    * it, large data is hashed at once too.
    */
-  readonly inSlices?: (
+  readonly hashIncrementally?: (
     parts: readonly Uint8Array[],
     into: Uint8Array | null,
     done: (digest: string) => void,

@@ -8,15 +8,15 @@ import type { OwnershipCommand, OwnershipRefusal } from '../../ports/ownership/t
 import { assert } from '../../util/assert.ts';
 import { decodeCommand, encodeAnswer } from '../ownership/codec.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import type { AuthoredApplication } from './application.ts';
+import type { SignedCommandApplication } from './application.ts';
 
 /**
  * The reply to a command that the cluster does not support yet. It equals the reply of an older
  * release that cannot decode the command, so that all replicas give the same result.
  */
-const UNKNOWN_COMMAND = { ok: false, code: 'unknownVm', vm: null } as const;
+const UNKNOWN_COMMAND_REPLY = { ok: false, code: 'unknownVm', vm: null } as const;
 
-export class AuthorCheck implements AuthoredApplication {
+export class AuthorCheckingApplication implements SignedCommandApplication {
   readonly #machine: OwnershipMachine;
 
   constructor(machine: OwnershipMachine) {
@@ -28,7 +28,7 @@ export class AuthorCheck implements AuthoredApplication {
     const command = decodeCommand(bytes);
     if (command === null || requiredAuthorOf(command) === author)
       return this.#machine.execute(bytes);
-    if (!this.#machine.supportsCommand(command)) return encodeAnswer(UNKNOWN_COMMAND);
+    if (!this.#machine.supportsCommand(command)) return encodeAnswer(UNKNOWN_COMMAND_REPLY);
     const vm = 'vm' in command ? this.#machine.get(command.vm) : null;
     return encodeAnswer({ ok: false, code: wrongAuthorRefusal(command), vm });
   }

@@ -16,7 +16,7 @@ export interface DepartureFacts {
   readonly leaderlessUs: number;
 }
 
-export type Departure =
+export type DepartureDecision =
   | 'stay'
   /** The host shuts down, and its data directory can never be started again. */
   | 'leave'
@@ -30,11 +30,15 @@ export type Departure =
  * How long a removed voter that knows no leader waits for a peer to confirm that it may shut down.
  * Older releases never confirm. This is shorter than the timeout of `host leave`.
  */
-export const CONFIRMATION_TIMEOUT_US = 15_000_000;
+export const DEPARTURE_CONFIRM_TIMEOUT_US = 15_000_000;
 
-export function decideDeparture({ isDismissed, vote, leaderlessUs }: DepartureFacts): Departure {
+export function decideDeparture({
+  isDismissed,
+  vote,
+  leaderlessUs,
+}: DepartureFacts): DepartureDecision {
   if (vote === 'released') return 'leave';
   if (!isDismissed) return 'stay';
   if (vote === 'none') return 'leave';
-  return leaderlessUs >= CONFIRMATION_TIMEOUT_US ? 'giveUp' : 'stay';
+  return leaderlessUs >= DEPARTURE_CONFIRM_TIMEOUT_US ? 'giveUp' : 'stay';
 }

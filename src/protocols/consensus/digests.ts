@@ -40,7 +40,7 @@ const DIGESTS_PER_HOST_MAX = 8;
 export class DigestComparison {
   readonly #self: string;
   /** Each host's last digests, the newest first. */
-  readonly #digests = new Map<string, readonly StateDigest[]>();
+  readonly #recentDigestsByHost = new Map<string, readonly StateDigest[]>();
   readonly #disagreeingHosts = new Set<string>();
   #outvotedAt: LogPoint | null;
 
@@ -50,7 +50,7 @@ export class DigestComparison {
   }
 
   get latest(): StateDigest | null {
-    return this.#digests.get(this.#self)?.[0] ?? null;
+    return this.#recentDigestsByHost.get(this.#self)?.[0] ?? null;
   }
 
   /** The hosts whose state differed from this host's when they were last compared; sorted. */
@@ -60,11 +60,14 @@ export class DigestComparison {
 
   step(input: DigestInput): readonly DigestEffect[] {
     const host = input.type === 'computed' ? this.#self : input.peer;
-    const others = (this.#digests.get(host) ?? []).filter(
+    const otherDigests = (this.#recentDigestsByHost.get(host) ?? []).filter(
       (each) => compareLogPoints(each, input.state) !== 0,
     );
-    this.#digests.set(host, [input.state, ...others].slice(0, DIGESTS_PER_HOST_MAX));
-    const peers = input.type === 'computed' ? [...this.#digests.keys()] : [host];
+    this.#recentDigestsByHost.set(
+      host,
+      [input.state, ...otherDigests].slice(0, DIGESTS_PER_HOST_MAX),
+    );
+    const peers = input.type === 'computed' ? [...this.#recentDigestsByHost.keys()] : [host];
     return [
       ...peers.flatMap((peer) => this.#compare(peer)),
       ...this.#compareWithMajority(input.voters),
@@ -73,9 +76,9 @@ export class DigestComparison {
 
   /** Forgets hosts that left the cluster. */
   keepOnly(isHost: (host: string) => boolean): void {
-    for (const host of this.#digests.keys()) {
+    for (const host of this.#recentDigestsByHost.keys()) {
       if (host === this.#self || isHost(host)) continue;
-      this.#digests.delete(host);
+      this.#recentDigestsByHost.delete(host);
       this.#disagreeingHosts.delete(host);
     }
   }
@@ -95,14 +98,15 @@ export class DigestComparison {
   /** Compares our digest with the majority's, at the newest index where a majority agrees. */
   #compareWithMajority(voters: readonly string[]): readonly DigestEffect[] {
     for (const ownDigest of this.#ownDigests) {
-      const agreed = this.#majorityDigestAt(ownDigest, voters);
-      if (agreed === null) continue;
-      const before = this.#outvotedAt;
-      if (agreed !== ownDigest.digest) {
+      const majorityDigest = this.#majorityDigestAt(ownDigest, voters);
+      if (majorityDigest === null) continue;
+      const previousOutvotedAt = this.#outvotedAt;
+      if (majorityDigest !== ownDigest.digest) {
         this.#outvotedAt ??= { era: ownDigest.era, index: ownDigest.index };
-        return before === null ? [{ type: 'outvoted', at: this.#outvotedAt }] : [];
+        return previousOutvotedAt === null ? [{ type: 'outvoted', at: this.#outvotedAt }] : [];
       }
-      if (before === null || compareLogPoints(ownDigest, before) < 0) return [];
+      if (previousOutvotedAt === null || compareLogPoints(ownDigest, previousOutvotedAt) < 0)
+        return [];
       this.#outvotedAt = null;
       return [{ type: 'agreed' }];
     }
@@ -117,12 +121,13 @@ export class DigestComparison {
   }
 
   get #ownDigests(): readonly StateDigest[] {
-    return this.#digests.get(this.#self) ?? [];
+    return this.#recentDigestsByHost.get(this.#self) ?? [];
   }
 
   #digestOf(host: string, point: LogPoint): string | null {
     return (
-      this.#digests.get(host)?.find((each) => compareLogPoints(each, point) === 0)?.digest ?? null
+      this.#recentDigestsByHost.get(host)?.find((each) => compareLogPoints(each, point) === 0)
+        ?.digest ?? null
     );
   }
 }

@@ -5,7 +5,7 @@
 import { dwcp } from '#wire';
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { EngineName } from '../../ports/ownership/types.ts';
-import { MEMBERS_MIN, quorumOf } from './quorum.ts';
+import { PBFT_MEMBERS_MIN, pbftQuorumOf } from './quorum.ts';
 
 /**
  * The most hosts in a cluster under PBFT. The command that switches to PBFT must hold every host's
@@ -55,15 +55,15 @@ export interface EraCertificate {
 export interface Signer {
   sign(statement: Uint8Array): HostSignature;
   /** True if the signer's key is certified by the cluster's CA and made this signature. */
-  isSigned(statement: Uint8Array, signature: HostSignature): boolean;
+  isValidSignature(statement: Uint8Array, signature: HostSignature): boolean;
 }
 
 export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate {
   const { initialVoters, voters, signers } = handOver;
-  const lists = { founders: [...initialVoters], voters: [...voters], signers: [...signers] };
+  const hostLists = { founders: [...initialVoters], voters: [...voters], signers: [...signers] };
   const statement = dwcp.EraHandOver.encode({
     ...handOver,
-    ...lists,
+    ...hostLists,
     domain: SIGNATURE_DOMAIN,
   }).finish();
   return { handOver, statement, signatures: [signer.sign(statement)] };
@@ -81,21 +81,25 @@ export function verifyCertificate(
   signer: Signer,
 ): EraCertificate | null {
   const { handOver, statement, signatures } = certificate;
-  const isOurs =
+  const isSameCluster =
     eraConfiguration.initialVoters.length === 0 ||
     eraConfiguration.initialVoters.join() === handOver.initialVoters.join();
   const voters = new Set(
     eraConfiguration.engine === 'raft' ? handOver.signers : eraConfiguration.voters,
   );
   const isForced = handOver.isForced === true && eraConfiguration.engine === 'raft';
-  if (!isOurs || handOver.era <= eraConfiguration.era || (voters.size < MEMBERS_MIN && !isForced))
+  if (
+    !isSameCluster ||
+    handOver.era <= eraConfiguration.era ||
+    (voters.size < PBFT_MEMBERS_MIN && !isForced)
+  )
     return null;
-  const valid = [...new Set(handOver.signers.slice(0, PBFT_HOSTS_MAX))]
+  const validSignatures = [...new Set(handOver.signers.slice(0, PBFT_HOSTS_MAX))]
     .flatMap((name) => signatures.find(({ voterKey }) => voterKey.nodeId === name) ?? [])
-    .filter((signature) => signer.isSigned(statement, signature));
-  const known = valid.filter(({ voterKey }) => voters.has(voterKey.nodeId));
-  return known.length >= (isForced ? 1 : quorumOf(voters.size))
-    ? { ...certificate, signatures: valid }
+    .filter((signature) => signer.isValidSignature(statement, signature));
+  const voterSignatures = validSignatures.filter(({ voterKey }) => voters.has(voterKey.nodeId));
+  return voterSignatures.length >= (isForced ? 1 : pbftQuorumOf(voters.size))
+    ? { ...certificate, signatures: validSignatures }
     : null;
 }
 

@@ -17,7 +17,8 @@ export function hashParts(
   parts: readonly Uint8Array[],
   done: (digest: string) => void,
 ): void {
-  if (digest.inSlices && sizeOf(parts) > SYNC_HASH_BYTES_MAX) digest.inSlices(parts, null, done);
+  if (digest.hashIncrementally && totalByteLength(parts) > SYNC_HASH_BYTES_MAX)
+    digest.hashIncrementally(parts, null, done);
   else done(digest(parts.length === 1 && parts[0] ? parts[0] : concatBytes(parts)));
 }
 
@@ -26,15 +27,15 @@ export function joinAndHash(
   parts: readonly Uint8Array[],
   done: (hashed: HashedData) => void,
 ): void {
-  const sizeBytes = sizeOf(parts);
-  if (digest.inSlices && sizeBytes > SYNC_HASH_BYTES_MAX) {
+  const sizeBytes = totalByteLength(parts);
+  if (digest.hashIncrementally && sizeBytes > SYNC_HASH_BYTES_MAX) {
     const data = new Uint8Array(sizeBytes);
-    return digest.inSlices(parts, data, (sum) => done({ data, digest: sum }));
+    return digest.hashIncrementally(parts, data, (sum) => done({ data, digest: sum }));
   }
   const data = concatBytes(parts);
   done({ data, digest: digest(data) });
 }
 
-function sizeOf(parts: readonly Uint8Array[]): number {
+function totalByteLength(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, { length }) => sum + length, 0);
 }

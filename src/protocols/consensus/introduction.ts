@@ -9,7 +9,7 @@
  */
 import { directoryIdOf } from '../ownership/upgrade.ts';
 
-export interface KnownStart {
+export interface KnownAgentStart {
   readonly host: string;
   /**
    * The host's replica number. Within the log numbered `era`, it identifies one data directory,
@@ -28,7 +28,7 @@ export interface Introduction {
    * The latest known agent start of each voter. Former voters stay in the list, because a removed
    * initial voter could still bootstrap a second cluster, which must be detected.
    */
-  readonly starts: readonly KnownStart[];
+  readonly starts: readonly KnownAgentStart[];
   /** The identities that the cluster had before its forced recoveries. */
   readonly formerIdentities?: readonly string[];
   /** Set if the receiver was absent from such a recovery. It lists the VMs that it still owns. */
@@ -52,17 +52,19 @@ export const KNOWN_STARTS_MAX = 128;
 export function updateIntroduction(
   known: Introduction,
   identity: string | null,
-  starts: readonly KnownStart[],
+  starts: readonly KnownAgentStart[],
 ): Introduction {
-  const newer = starts.filter((start) => isNewer(start, knownStartOf(known, start.host)));
-  if (newer.length === 0 && (identity === null || known.identity !== null)) return known;
+  const newerStarts = starts.filter((start) =>
+    isNewerStart(start, knownStartOf(known, start.host)),
+  );
+  if (newerStarts.length === 0 && (identity === null || known.identity !== null)) return known;
   const retainedStarts = known.starts.filter(
-    ({ host }) => !newer.some((start) => start.host === host),
+    ({ host }) => !newerStarts.some((start) => start.host === host),
   );
   return {
     identity: known.identity ?? identity,
     directoryId: known.directoryId,
-    starts: [...retainedStarts, ...newer].slice(-KNOWN_STARTS_MAX),
+    starts: [...retainedStarts, ...newerStarts].slice(-KNOWN_STARTS_MAX),
   };
 }
 
@@ -78,7 +80,7 @@ export function areSiblingClusters(a: Introduction, b: Introduction): boolean {
   return a.formerIdentities?.some((former) => b.formerIdentities?.includes(former)) === true;
 }
 
-export function knownStartOf({ starts }: Introduction, host: string): KnownStart | null {
+export function knownStartOf({ starts }: Introduction, host: string): KnownAgentStart | null {
   return starts.find((start) => start.host === host) ?? null;
 }
 
@@ -86,7 +88,7 @@ export function knownStartOf({ starts }: Introduction, host: string): KnownStart
  * Whether two hosts provably belong to different clusters. The order of the arguments does not
  * matter. False for a host that is merely lagging, or whose log is still empty.
  */
-export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
+export function areDifferentClusters(a: IntroducedHost, b: IntroducedHost): boolean {
   if (a.identity !== null && b.identity !== null) return a.identity !== b.identity;
   if (isInOtherCluster(a, b) || isInOtherCluster(b, a)) return true;
   return a.starts.some((start) => {
@@ -102,21 +104,25 @@ export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
  * the data directory that `host` uses. If it knows another directory, the two logs differ.
  */
 function isInOtherCluster(host: IntroducedHost, ahead: Introduction): boolean {
-  const isAccepted = directoryIdOf(knownStartOf(host, host.host)?.nonce ?? '') === host.directoryId;
+  const isDirectoryLogged =
+    directoryIdOf(knownStartOf(host, host.host)?.nonce ?? '') === host.directoryId;
   const known = knownStartOf(ahead, host.host);
-  return ahead.identity !== null && isAccepted && isOtherDirectory(known, host.directoryId);
+  return ahead.identity !== null && isDirectoryLogged && isOtherDirectory(known, host.directoryId);
 }
 
 /**
  * Whether an agent start happened on a data directory other than `directoryId`. False if either id
  * is unknown, as for a start recorded by an older release.
  */
-export function isOtherDirectory(start: KnownStart | null, directoryId: string | null): boolean {
+export function isOtherDirectory(
+  start: KnownAgentStart | null,
+  directoryId: string | null,
+): boolean {
   const known = directoryIdOf(start?.nonce ?? '');
   return known !== null && directoryId !== null && known !== directoryId;
 }
 
-function isNewer(start: KnownStart, known: KnownStart | null): boolean {
+function isNewerStart(start: KnownAgentStart, known: KnownAgentStart | null): boolean {
   if (known === null) return true;
   const order =
     start.era - known.era || start.number - known.number || start.bootCount - known.bootCount;

@@ -4,23 +4,23 @@
  */
 
 /** The smallest cluster that tolerates one Byzantine replica. */
-export const MEMBERS_MIN = 4;
+export const PBFT_MEMBERS_MIN = 4;
 
 /** f: how many replicas may crash or be Byzantine. */
-export function faultyMax(members: number): number {
-  return Math.floor((members - 1) / 3);
+export function faultyReplicasMax(memberCount: number): number {
+  return Math.floor((memberCount - 1) / 3);
 }
 
-export function quorumOf(members: number): number {
-  return Math.ceil((members + faultyMax(members) + 1) / 2);
+export function pbftQuorumOf(memberCount: number): number {
+  return Math.ceil((memberCount + faultyReplicasMax(memberCount) + 1) / 2);
 }
 
 /** f + 1: any set of this size contains a correct replica. */
-export function weakQuorumOf(members: number): number {
-  return faultyMax(members) + 1;
+export function weakQuorumOf(memberCount: number): number {
+  return faultyReplicasMax(memberCount) + 1;
 }
 
 /** The Raft quorum: more than half of the voters. */
-export function hasMajority<T>(voters: readonly T[], isAlive: (voter: T) => boolean): boolean {
-  return 2 * voters.filter(isAlive).length > voters.length;
+export function hasMajority<T>(voters: readonly T[], isCounted: (voter: T) => boolean): boolean {
+  return 2 * voters.filter(isCounted).length > voters.length;
 }

@@ -9,7 +9,7 @@
  */
 import type { EngineName } from '../../ports/ownership/types.ts';
 import { directoryIdOf } from '../ownership/upgrade.ts';
-import { isOtherDirectory, type KnownStart } from './introduction.ts';
+import { isOtherDirectory, type KnownAgentStart } from './introduction.ts';
 import { weakQuorumOf } from './quorum.ts';
 
 export interface PastStart {
@@ -17,7 +17,7 @@ export interface PastStart {
   readonly nonce: string;
 }
 
-export interface OwnStart {
+export interface OwnStartRecord {
   readonly directoryId: string;
   readonly bootCount: number;
   /** The most recent starts on this data directory, including the current one. */
@@ -37,7 +37,7 @@ export interface ReplicaIdentity {
 /** A peer's report of the latest agent start of this host that it knows about. */
 export interface PeerStartReport {
   readonly peer: string;
-  readonly start: KnownStart;
+  readonly start: KnownAgentStart;
 }
 
 export type StartVerdict =
@@ -49,27 +49,28 @@ export type StartVerdict =
   | { readonly type: 'abstain' }
   | { readonly type: 'halt'; readonly startReport: PeerStartReport };
 
-export function startVerdict(
-  own: OwnStart,
+export function decideStartVerdict(
+  ownStart: OwnStartRecord,
   replicaIdentity: ReplicaIdentity | null,
   startReports: readonly PeerStartReport[],
 ): StartVerdict {
   if (replicaIdentity === null) return { type: 'vote' };
   // Collect the peers that know of an agent start which this data directory has forgotten. Ignore
   // other replica numbers and older logs: they may refer to an earlier host of this name.
-  const against = startReports.filter(
+  const conflictingReports = startReports.filter(
     (startReport) =>
       startReport.start.number === replicaIdentity.number &&
       startReport.start.era >= replicaIdentity.era &&
-      isStartMissingFromDisk(startReport.start, own) &&
+      isStartMissingFromDisk(startReport.start, ownStart) &&
       (replicaIdentity.engine === 'raft' ||
-        isReportTrustedUnderPbft(startReport, own, replicaIdentity)),
+        isReportTrustedUnderPbft(startReport, ownStart, replicaIdentity)),
   );
-  const needed =
+  const reportsNeeded =
     replicaIdentity.engine === 'raft' ? 1 : weakQuorumOf(replicaIdentity.voters.length);
-  if (against.length < needed) return { type: 'vote' };
-  const startReport = against.find(({ start }) => start.era === replicaIdentity.era);
-  return startReport === undefined || against.some(({ start }) => start.era > replicaIdentity.era)
+  if (conflictingReports.length < reportsNeeded) return { type: 'vote' };
+  const startReport = conflictingReports.find(({ start }) => start.era === replicaIdentity.era);
+  return startReport === undefined ||
+    conflictingReports.some(({ start }) => start.era > replicaIdentity.era)
     ? { type: 'abstain' }
     : { type: 'halt', startReport };
 }
@@ -79,9 +80,10 @@ export function startVerdict(
  * alone are not enough, because a restored backup that is started often enough catches up with the
  * count in the log. So each start's random nonce is compared too.
  */
-function isStartMissingFromDisk(start: KnownStart, own: OwnStart): boolean {
-  if (start.bootCount > own.bootCount || isOtherDirectory(start, own.directoryId)) return true;
-  return own.history.some(
+function isStartMissingFromDisk(start: KnownAgentStart, ownStart: OwnStartRecord): boolean {
+  if (start.bootCount > ownStart.bootCount || isOtherDirectory(start, ownStart.directoryId))
+    return true;
+  return ownStart.history.some(
     ({ bootCount, nonce }) => bootCount === start.bootCount && nonce !== start.nonce,
   );
 }
@@ -93,8 +95,10 @@ function isStartMissingFromDisk(start: KnownStart, own: OwnStart): boolean {
  */
 function isReportTrustedUnderPbft(
   { peer, start }: PeerStartReport,
-  own: OwnStart,
+  ownStart: OwnStartRecord,
   replicaIdentity: ReplicaIdentity,
 ): boolean {
-  return replicaIdentity.voters.includes(peer) && directoryIdOf(start.nonce) === own.directoryId;
+  return (
+    replicaIdentity.voters.includes(peer) && directoryIdOf(start.nonce) === ownStart.directoryId
+  );
 }

@@ -21,7 +21,7 @@ import {
   signHandOver,
   verifyCertificate,
 } from './hand-over.ts';
-import { quorumOf } from './quorum.ts';
+import { pbftQuorumOf } from './quorum.ts';
 import { concatBytes } from './sessions/table.ts';
 
 /**
@@ -57,7 +57,7 @@ export type SuccessionEffect =
   /** Start the next log from `inheritedState`. This is the last effect: all later input is ignored. */
   | { readonly type: 'enter'; readonly inheritedState: InheritedState };
 
-interface Peer {
+interface PeerEraState {
   /** The number of the log (era) that the peer last reported using. */
   era: number;
   /** The peer's signed statement of the current log's final state. Null until one is verified. */
@@ -66,30 +66,30 @@ interface Peer {
    * The state download from this peer. Each peer has its own, so that a faulty peer cannot corrupt
    * the data received from another.
    */
-  transfer: Transfer | null;
+  download: StateDownload | null;
 }
 
-interface Transfer {
+interface StateDownload {
   readonly chain: readonly EraCertificate[];
   readonly handOver: HandOver;
   readonly chunks: Uint8Array[];
 }
 
 const RETRY_INTERVAL_US = 500_000;
-const CHUNK_BYTES = 128 << 10;
+const STATE_CHUNK_BYTES = 128 << 10;
 /**
  * The most certificates kept, one per change of engine or PBFT voters. A host that missed more
  * changes can catch up only if a quorum of the voters that it knows signed one of those kept.
  */
-const CHAIN_MAX = 16;
+const CHAIN_CERTIFICATES_MAX = 16;
 /** The size limit of the encoded certificate chain, which must fit in one network frame. */
 const CHAIN_BYTES_MAX = 512 << 10;
 
 export class Succession {
   readonly #options: SuccessionOptions;
-  readonly #peers = new Map<string, Peer>();
+  readonly #peers = new Map<string, PeerEraState>();
   #endedEra: { readonly certificate: EraCertificate; readonly state: Uint8Array } | null = null;
-  #isOver = false;
+  #hasEnteredNextEra = false;
   #isTimerSet = false;
   #effects: SuccessionEffect[] = [];
 
@@ -98,13 +98,17 @@ export class Succession {
   }
 
   step(input: SuccessionInput & { readonly nowUs: number }): readonly SuccessionEffect[] {
-    if (this.#isOver) return [];
+    if (this.#hasEnteredNextEra) return [];
     this.#effects = [];
     this.#handleInput(input);
-    const isAhead = [...this.#peers.values()].some(
+    const hasLaggingPeer = [...this.#peers.values()].some(
       ({ era }) => era < this.#options.eraConfiguration.era,
     );
-    if (!this.#isTimerSet && !this.#isOver && (isAhead || this.#endedEra !== null)) {
+    if (
+      !this.#isTimerSet &&
+      !this.#hasEnteredNextEra &&
+      (hasLaggingPeer || this.#endedEra !== null)
+    ) {
       this.#isTimerSet = true;
       this.#effects.push({ type: 'setTimer', atUs: input.nowUs + RETRY_INTERVAL_US });
     }
@@ -139,90 +143,99 @@ export class Succession {
   }
 
   #resendToAllPeers(): void {
-    for (const name of this.#peers.keys()) this.#resendToPeer(name);
+    for (const peerName of this.#peers.keys()) this.#resendToPeer(peerName);
   }
 
-  #resendToPeer(name: string): void {
-    if (this.#peer(name).era < this.#options.eraConfiguration.era) this.#send(name, { asks: true });
+  #resendToPeer(peerName: string): void {
+    if (this.#peer(peerName).era < this.#options.eraConfiguration.era)
+      this.#send(peerName, { asks: true });
     if (this.#endedEra !== null)
-      this.#send(name, { word: certificateToWire(this.#endedEra.certificate) });
+      this.#send(peerName, { word: certificateToWire(this.#endedEra.certificate) });
   }
 
-  #onMessage(name: string, message: dwcp.EraMessage): void {
+  #onMessage(peerName: string, message: dwcp.EraMessage): void {
     const { eraConfiguration, inheritedState: inherited } = this.#options;
     const { era, word: certificate, chain, fetch, chunk } = message;
-    this.#peer(name).era = era;
-    if (message.asks) return this.#send(name, {});
-    if (chain) return this.#onChain(name, chainFromWire(chain));
-    if (chunk) return this.#onChunk(name, chunk);
+    this.#peer(peerName).era = era;
+    if (message.asks) return this.#send(peerName, {});
+    if (chain) return this.#onChain(peerName, chainFromWire(chain));
+    if (chunk) return this.#onChunk(peerName, chunk);
     if (message.body === 'fetch') {
       const offset = fetch ?? 0;
-      const data = inherited.state.subarray(offset, offset + CHUNK_BYTES);
-      return this.#send(name, { chunk: { offset, data } });
+      const data = inherited.state.subarray(offset, offset + STATE_CHUNK_BYTES);
+      return this.#send(peerName, { chunk: { offset, data } });
     }
-    const missed = inherited.chain.filter(({ handOver }) => handOver.era > era);
-    if (missed.length > 0) return this.#send(name, { chain: chainToWire(missed) });
+    const missedCertificates = inherited.chain.filter(({ handOver }) => handOver.era > era);
+    if (missedCertificates.length > 0)
+      return this.#send(peerName, { chain: chainToWire(missedCertificates) });
     if (certificate && era === eraConfiguration.era)
-      this.#onCertificate(name, certificateFromWire(certificate));
+      this.#onCertificate(peerName, certificateFromWire(certificate));
   }
 
-  #onCertificate(name: string, certificate: EraCertificate | null): void {
-    const peer = this.#peer(name);
+  #onCertificate(peerName: string, certificate: EraCertificate | null): void {
+    const peer = this.#peer(peerName);
     const signature = certificate?.signatures[0];
-    if (peer.certificate !== null || certificate === null || signature?.voterKey.nodeId !== name)
+    if (
+      peer.certificate !== null ||
+      certificate === null ||
+      signature?.voterKey.nodeId !== peerName
+    )
       return;
-    if (!this.#options.signer.isSigned(certificate.statement, signature)) return;
+    if (!this.#options.signer.isValidSignature(certificate.statement, signature)) return;
     peer.certificate = { ...certificate, signatures: [signature] };
     this.#countCertificates();
   }
 
   #countCertificates(): void {
     if (this.#endedEra === null) return;
-    const { certificate: own, state } = this.#endedEra;
-    const { signers } = own.handOver;
-    const signatures = signers.flatMap((name) => {
-      const certificate = name === this.#options.self ? own : this.#peers.get(name)?.certificate;
-      return certificate && isEqual(certificate.statement, own.statement)
+    const { certificate: ownCertificate, state } = this.#endedEra;
+    const { signers } = ownCertificate.handOver;
+    const signatures = signers.flatMap((peerName) => {
+      const certificate =
+        peerName === this.#options.self ? ownCertificate : this.#peers.get(peerName)?.certificate;
+      return certificate && isEqual(certificate.statement, ownCertificate.statement)
         ? certificate.signatures
         : [];
     });
-    if (signatures.length >= quorumOf(signers.length))
-      this.#enterNextEra([{ ...own, signatures }], state);
+    if (signatures.length >= pbftQuorumOf(signers.length))
+      this.#enterNextEra([{ ...ownCertificate, signatures }], state);
   }
 
-  #onChain(name: string, offered: readonly EraCertificate[]): void {
+  #onChain(peerName: string, offeredChain: readonly EraCertificate[]): void {
     const { eraConfiguration, signer } = this.#options;
     const chain: EraCertificate[] = [];
-    for (const certificate of offered.slice(-CHAIN_MAX)) {
-      const proven = verifyCertificate(
+    for (const certificate of offeredChain.slice(-CHAIN_CERTIFICATES_MAX)) {
+      const verifiedCertificate = verifyCertificate(
         certificate,
         chain.at(-1)?.handOver ?? eraConfiguration,
         signer,
       );
-      if (proven !== null) chain.push(proven);
+      if (verifiedCertificate !== null) chain.push(verifiedCertificate);
     }
-    const peer = this.#peer(name);
+    const peer = this.#peer(peerName);
     const handOver = chain.at(-1)?.handOver;
     if (handOver?.era !== peer.era) return;
-    if (peer.transfer?.handOver.era !== peer.era) peer.transfer = { chain, handOver, chunks: [] };
-    this.#send(name, { fetch: peer.transfer.chunks.length * CHUNK_BYTES });
+    if (peer.download?.handOver.era !== peer.era) peer.download = { chain, handOver, chunks: [] };
+    this.#send(peerName, { fetch: peer.download.chunks.length * STATE_CHUNK_BYTES });
   }
 
-  #onChunk(name: string, { offset, data }: dwcp.IEraChunk): void {
-    const peer = this.#peer(name);
-    if (peer.transfer === null || !data || data.length > CHUNK_BYTES) return;
-    const { chain, handOver, chunks } = peer.transfer;
-    if ((offset ?? 0) !== chunks.length * CHUNK_BYTES) return;
-    const fetch = chunks.push(data) * CHUNK_BYTES;
-    if (fetch < handOver.stateBytes) return this.#send(name, { fetch });
-    peer.transfer = null;
+  #onChunk(peerName: string, { offset, data }: dwcp.IEraChunk): void {
+    const peer = this.#peer(peerName);
+    if (peer.download === null || !data || data.length > STATE_CHUNK_BYTES) return;
+    const { chain, handOver, chunks } = peer.download;
+    if ((offset ?? 0) !== chunks.length * STATE_CHUNK_BYTES) return;
+    const fetch = chunks.push(data) * STATE_CHUNK_BYTES;
+    if (fetch < handOver.stateBytes) return this.#send(peerName, { fetch });
+    peer.download = null;
     const state = concatBytes(chunks);
     if (this.#options.digest(state) === handOver.digest) this.#enterNextEra(chain, state);
   }
 
   #enterNextEra(certificates: readonly EraCertificate[], state: Uint8Array): void {
-    this.#isOver = true;
-    const chain = [...this.#options.inheritedState.chain, ...certificates].slice(-CHAIN_MAX);
+    this.#hasEnteredNextEra = true;
+    const chain = [...this.#options.inheritedState.chain, ...certificates].slice(
+      -CHAIN_CERTIFICATES_MAX,
+    );
     while (
       chain.length > 1 &&
       dwcp.EraChain.encode(chainToWire(chain)).finish().length > CHAIN_BYTES_MAX
@@ -231,9 +244,9 @@ export class Succession {
     this.#effects.push({ type: 'enter', inheritedState: { chain, state } });
   }
 
-  #peer(name: string): Peer {
-    const peer = this.#peers.get(name) ?? { era: 1, certificate: null, transfer: null };
-    this.#peers.set(name, peer);
+  #peer(peerName: string): PeerEraState {
+    const peer = this.#peers.get(peerName) ?? { era: 1, certificate: null, download: null };
+    this.#peers.set(peerName, peer);
     return peer;
   }
 

@@ -15,7 +15,7 @@ export class CausalContext {
   /**
    * Each replica's ranges, sorted and non-adjacent. There are several only if deltas are missing.
    */
-  readonly #ranges = new Map<string, readonly DotRange[]>();
+  readonly #rangesByReplica = new Map<string, readonly DotRange[]>();
 
   constructor(ranges: readonly DotRange[] = []) {
     for (const range of ranges) this.add(range);
@@ -30,24 +30,24 @@ export class CausalContext {
   }
 
   add([replica, first, last]: DotRange): void {
-    const known = this.#rangesOf(replica);
-    const before = known.filter(([, , end]) => end < first - 1);
-    const after = known.filter(([, start]) => start > last + 1);
-    const touched = known.slice(before.length, known.length - after.length);
-    const joined: DotRange = [
+    const knownRanges = this.#rangesOf(replica);
+    const before = knownRanges.filter(([, , end]) => end < first - 1);
+    const after = knownRanges.filter(([, start]) => start > last + 1);
+    const touchingRanges = knownRanges.slice(before.length, knownRanges.length - after.length);
+    const mergedRange: DotRange = [
       replica,
-      Math.min(first, touched[0]?.[1] ?? first),
-      Math.max(last, touched.at(-1)?.[2] ?? last),
+      Math.min(first, touchingRanges[0]?.[1] ?? first),
+      Math.max(last, touchingRanges.at(-1)?.[2] ?? last),
     ];
-    this.#ranges.set(replica, [...before, Object.freeze(joined), ...after]);
+    this.#rangesByReplica.set(replica, [...before, Object.freeze(mergedRange), ...after]);
   }
 
   /** The ranges in canonical order, so that equal contexts give equal lists. */
   ranges(): readonly DotRange[] {
-    return [...this.#ranges.keys()].sort().flatMap((replica) => this.#rangesOf(replica));
+    return [...this.#rangesByReplica.keys()].sort().flatMap((replica) => this.#rangesOf(replica));
   }
 
   #rangesOf(replica: string): readonly DotRange[] {
-    return this.#ranges.get(replica) ?? [];
+    return this.#rangesByReplica.get(replica) ?? [];
   }
 }

@@ -15,7 +15,7 @@ export type Json =
   | readonly Json[]
   | { readonly [key: string]: Json };
 
-export type Content =
+export type EntryContent =
   /** `value` is the sum of all increments by the writing replica. */
   | { readonly kind: 'counter'; readonly value: number }
   | { readonly kind: 'set'; readonly value: Json }
@@ -25,7 +25,7 @@ export type Content =
 /**
  * A write that has not been removed or overwritten. `path` holds the keys of its enclosing maps.
  */
-export type Entry = Content & { readonly dot: Dot; readonly path: readonly string[] };
+export type Entry = EntryContent & { readonly dot: Dot; readonly path: readonly string[] };
 
 /**
  * A change to merge into a CRDT replica. `seen` lists the ids of all writes that it covers. An id
@@ -36,27 +36,30 @@ export interface Delta {
   readonly seen: readonly DotRange[];
 }
 
-const DEPTH_MAX = 64;
+const JSON_DEPTH_MAX = 64;
 
 /**
  * Returns a frozen copy with sorted keys, so that equal values serialize identically and callers
  * cannot mutate a replica's state.
  */
-export function canonicalCopy<T>(value: T, depthLeft: number = DEPTH_MAX): T {
+export function canonicalCopy<T>(value: T, depthLeft: number = JSON_DEPTH_MAX): T {
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
   // Adding zero turns -0, which JSON does not have, into 0.
   if (typeof value === 'number' && Number.isFinite(value)) return (value + 0) as T;
-  const inner = (each: unknown): unknown => canonicalCopy(each, depthLeft - 1);
-  if (depthLeft > 0 && Array.isArray(value)) return Object.freeze(Array.from(value, inner)) as T;
+  const copyChild = (each: unknown): unknown => canonicalCopy(each, depthLeft - 1);
+  if (depthLeft > 0 && Array.isArray(value))
+    return Object.freeze(Array.from(value, copyChild)) as T;
   if (depthLeft > 0 && Object.prototype.toString.call(value) === '[object Object]') {
     const fields = Object.entries(value as object).sort(([a], [b]) => (a < b ? -1 : 1));
-    return Object.freeze(Object.fromEntries(fields.map(([key, each]) => [key, inner(each)]))) as T;
+    return Object.freeze(
+      Object.fromEntries(fields.map(([key, each]) => [key, copyChild(each)])),
+    ) as T;
   }
-  const what =
+  const message =
     depthLeft > 0
       ? `the calling program passed data that cannot be shared between hosts: ${String(value)} is not a JSON value`
       : 'the calling program passed data that cannot be shared between hosts: a value is nested too deeply';
-  throw new DwcpError('ERR_DWCP_USAGE', what, {
+  throw new DwcpError('ERR_DWCP_USAGE', message, {
     hint: 'Use null, booleans, finite numbers, strings, arrays and plain objects.',
   });
 }
@@ -66,7 +69,7 @@ export function validateDelta(input: unknown): Delta {
   let cause: unknown;
   try {
     const delta = canonicalCopy(input as Delta);
-    const seenContext = delta.seen.every(isRange) ? new CausalContext(delta.seen) : null;
+    const seenContext = delta.seen.every(isDotRange) ? new CausalContext(delta.seen) : null;
     if (seenContext && delta.entries.every((entry) => isEntry(entry) && seenContext.has(entry.dot)))
       return delta;
   } catch (error) {
@@ -85,7 +88,7 @@ function isDot([replica, count]: Dot): boolean {
   return typeof replica === 'string' && Number.isSafeInteger(count) && count > 0;
 }
 
-function isRange([replica, first, last]: DotRange): boolean {
+function isDotRange([replica, first, last]: DotRange): boolean {
   return isDot([replica, first]) && isDot([replica, last]) && first <= last;
 }
 

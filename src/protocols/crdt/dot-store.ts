@@ -4,12 +4,12 @@
  */
 import { DwcpError } from '../../util/errors.ts';
 import { CausalContext, compareDots, type Dot } from './causal-context.ts';
-import { type Content, canonicalCopy, type Delta, type Entry } from './delta.ts';
+import { canonicalCopy, type Delta, type Entry, type EntryContent } from './delta.ts';
 
 export class DotStore {
   readonly id: string;
   readonly nowMs: () => number;
-  readonly #seen = new CausalContext();
+  readonly #seenDots = new CausalContext();
   readonly #entries = new Set<Entry>();
 
   constructor(id: string, nowMs: () => number) {
@@ -18,7 +18,7 @@ export class DotStore {
   }
 
   get nextDot(): Dot {
-    return [this.id, this.#seen.lastCountOf(this.id) + 1];
+    return [this.id, this.#seenDots.lastCountOf(this.id) + 1];
   }
 
   /** The entries at `path` and below it, sorted by write id (replica, then counter). */
@@ -28,8 +28,8 @@ export class DotStore {
       .sort((a, b) => compareDots(a.dot, b.dot));
   }
 
-  write(path: readonly string[], content: Content, replaced: readonly Entry[]): Delta {
-    return this.#change([{ ...content, path, dot: this.nextDot }], replaced);
+  write(path: readonly string[], content: EntryContent, replacedEntries: readonly Entry[]): Delta {
+    return this.#change([{ ...content, path, dot: this.nextDot }], replacedEntries);
   }
 
   remove(entries: readonly Entry[]): Delta {
@@ -37,8 +37,8 @@ export class DotStore {
   }
 
   merge(delta: Delta): boolean {
-    const [, next] = this.nextDot;
-    if (delta.seen.some(([replica, , last]) => replica === this.id && last >= next)) {
+    const [, nextCount] = this.nextDot;
+    if (delta.seen.some(([replica, , last]) => replica === this.id && last >= nextCount)) {
       throw new DwcpError(
         'ERR_DWCP_IDENTITY',
         `the calling program gave two copies of a shared document (CRDT) the same id: another copy has written under the id "${this.id}"`,
@@ -51,12 +51,12 @@ export class DotStore {
   }
 
   state(): Delta {
-    return { entries: this.under([]), seen: this.#seen.ranges() };
+    return { entries: this.under([]), seen: this.#seenDots.ranges() };
   }
 
-  #change(entries: readonly Entry[], replaced: readonly Entry[]): Delta {
+  #change(entries: readonly Entry[], replacedEntries: readonly Entry[]): Delta {
     const seenContext = new CausalContext(
-      [...entries, ...replaced].map(({ dot: [id, count] }) => [id, count, count]),
+      [...entries, ...replacedEntries].map(({ dot: [id, count] }) => [id, count, count]),
     );
     const delta = canonicalCopy({ entries, seen: seenContext.ranges() });
     this.#join(delta);
@@ -73,10 +73,10 @@ export class DotStore {
     const removed = [...this.#entries].filter(
       ({ dot }) => remoteContext.has(dot) && !remoteEntries.has(dot.join()),
     );
-    const added = [...remoteEntries.values()].filter(({ dot }) => !this.#seen.has(dot));
+    const added = [...remoteEntries.values()].filter(({ dot }) => !this.#seenDots.has(dot));
     for (const entry of removed) this.#entries.delete(entry);
     for (const entry of added) this.#entries.add(entry);
-    for (const range of seenContext) this.#seen.add(range);
+    for (const range of seenContext) this.#seenDots.add(range);
     return removed.length + added.length > 0;
   }
 }

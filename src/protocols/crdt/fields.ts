@@ -31,15 +31,17 @@ export class Counter extends Field {
   get value(): number {
     // Each entry is one replica's running total. If deltas arrived out of order, a replica may have
     // several entries, and only its latest one counts.
-    const sums = new Map(this.entries('counter').map(({ dot: [id], value }) => [id, value]));
-    return [...sums.values()].reduce((total, sum) => total + sum, 0);
+    const totalByReplica = new Map(
+      this.entries('counter').map(({ dot: [id], value }) => [id, value]),
+    );
+    return [...totalByReplica.values()].reduce((total, sum) => total + sum, 0);
   }
 
   add(amount: number = 1): Delta {
-    const own = this.entries('counter').filter(({ dot: [id] }) => id === this.store.id);
-    const value = (own.at(-1)?.value ?? 0) + amount;
+    const ownEntries = this.entries('counter').filter(({ dot: [id] }) => id === this.store.id);
+    const value = (ownEntries.at(-1)?.value ?? 0) + amount;
     if (Number.isSafeInteger(value))
-      return this.store.write(this.path, { kind: 'counter', value }, own);
+      return this.store.write(this.path, { kind: 'counter', value }, ownEntries);
     throw new DwcpError(
       'ERR_DWCP_USAGE',
       `invalid change to a replicated counter: a counter holds safe integers, and cannot add ${amount}`,

@@ -16,8 +16,8 @@ import { Phases, type Transitions } from '../phases.ts';
 const TRUSTED_TTL_FRACTION = 0.9;
 const RENEWALS_PER_TTL = 3;
 /** How long the callback may clean up before the lease is released anyway. */
-export const CLEAN_UP_US = 500_000;
-const RETRY_US = 100_000;
+export const CALLBACK_CLEAN_UP_US = 500_000;
+const PROPOSAL_RETRY_US = 100_000;
 const BACK_OFF_MIN_US = 1_000_000;
 const BACK_OFF_MAX_US = 30_000_000;
 /** After a term of this length, earlier failures of the callback no longer count. */
@@ -43,7 +43,7 @@ export type CandidacyInput = CandidacyEvent & {
   readonly lease: LeaseRecord | null;
 };
 
-export type TermEnd = 'expired' | 'deposed' | 'failed' | 'withdrawn';
+export type TermEndReason = 'expired' | 'deposed' | 'failed' | 'withdrawn';
 
 export type CandidacyEffect =
   /** It may replace an earlier change that has not been proposed yet. */
@@ -51,7 +51,7 @@ export type CandidacyEffect =
   /** Run the callback. */
   | { readonly type: 'begin'; readonly token: number }
   /** Abort the callback's signal. */
-  | { readonly type: 'abort'; readonly why: TermEnd }
+  | { readonly type: 'abort'; readonly why: TermEndReason }
   | { readonly type: 'end' };
 
 export interface CandidacyOptions {
@@ -77,13 +77,13 @@ export class Candidacy {
   #effects: CandidacyEffect[] = [];
   /** The latest revision of the lease, and when this host first saw it. */
   #observedLease = { revision: 0, sinceUs: 0 };
-  #term = { token: 0, beganUs: 0, untilUs: 0 };
+  #leaseTerm = { token: 0, beganUs: 0, untilUs: 0 };
   /** The change whose answer is awaited. */
   #pendingChange: LeaseChange | null = null;
   /** The earliest time for this phase's next proposal. */
-  #dueUs = 0;
+  #nextProposalAtUs = 0;
   #backOff = { untilUs: 0, nextUs: BACK_OFF_MIN_US };
-  #wakeUs: number | null = null;
+  #wakeAtUs: number | null = null;
   #isCallbackRunning = false;
   #isWithdrawn = false;
 
@@ -94,7 +94,7 @@ export class Candidacy {
 
   /** When the next `look` is due, if nothing else happens. */
   get wakeUs(): number | null {
-    return this.#wakeUs;
+    return this.#wakeAtUs;
   }
 
   /** The lease is given up, and only the callback of its term keeps this candidacy from going on. */
@@ -104,7 +104,7 @@ export class Candidacy {
 
   step(input: CandidacyInput): readonly CandidacyEffect[] {
     this.#effects = [];
-    this.#wakeUs = null;
+    this.#wakeAtUs = null;
     const revision = input.lease?.revision ?? 0;
     if (revision !== this.#observedLease.revision)
       this.#observedLease = { revision, sinceUs: input.nowUs };
@@ -126,21 +126,21 @@ export class Candidacy {
   }: CandidacyInput & { type: 'answered' }): void {
     this.#pendingChange = null;
     if (!isApplied) {
-      this.#dueUs = nowUs + RETRY_US;
+      this.#nextProposalAtUs = nowUs + PROPOSAL_RETRY_US;
       if (this.#phase.is('acquiring')) this.#phase.enter('waiting');
       return;
     }
     assert(lease !== null, 'an applied change is in the log');
-    this.#dueUs = sentUs + Math.floor(this.#ttlUs / RENEWALS_PER_TTL);
-    const untilUs = sentUs + Math.floor(this.#ttlUs * TRUSTED_TTL_FRACTION);
+    this.#nextProposalAtUs = sentUs + Math.floor(this.#ttlUs / RENEWALS_PER_TTL);
+    const trustedUntilUs = sentUs + Math.floor(this.#ttlUs * TRUSTED_TTL_FRACTION);
     if (this.#phase.is('holding')) {
-      this.#term.untilUs = untilUs;
-    } else if (nowUs >= untilUs) {
+      this.#leaseTerm.untilUs = trustedUntilUs;
+    } else if (nowUs >= trustedUntilUs) {
       // The answer came too late for a term. A faster host gets the first try.
-      this.#backOff.untilUs = nowUs + RETRY_US;
+      this.#backOff.untilUs = nowUs + PROPOSAL_RETRY_US;
       this.#phase.enter('resigning');
     } else {
-      this.#term = { token: lease.token, beganUs: nowUs, untilUs };
+      this.#leaseTerm = { token: lease.token, beganUs: nowUs, untilUs: trustedUntilUs };
       this.#isCallbackRunning = true;
       this.#phase.enter('holding');
       this.#effects.push({ type: 'begin', token: lease.token });
@@ -152,7 +152,7 @@ export class Candidacy {
     this.#isCallbackRunning = false;
     if (!hasFailed) return;
     const delayUs =
-      nowUs - this.#term.beganUs < BACK_OFF_RESET_US ? this.#backOff.nextUs : BACK_OFF_MIN_US;
+      nowUs - this.#leaseTerm.beganUs < BACK_OFF_RESET_US ? this.#backOff.nextUs : BACK_OFF_MIN_US;
     this.#backOff = { untilUs: nowUs + delayUs, nextUs: Math.min(2 * delayUs, BACK_OFF_MAX_US) };
     if (this.#phase.is('holding')) this.#resign('failed', nowUs);
   }
@@ -166,29 +166,32 @@ export class Candidacy {
 
   #stepHolding({ nowUs, lease }: CandidacyInput): void {
     const { host, name } = this.#options;
-    const { token, untilUs } = this.#term;
+    const { token, untilUs: trustedUntilUs } = this.#leaseTerm;
     if (this.#isWithdrawn) return this.#resign('withdrawn', nowUs);
     if (lease?.host !== host || lease.token !== token) return this.#resign('deposed', nowUs);
-    if (nowUs >= untilUs) return this.#resign('expired', nowUs);
-    const mayRenew = this.#pendingChange === null && nowUs >= this.#dueUs;
+    if (nowUs >= trustedUntilUs) return this.#resign('expired', nowUs);
+    const mayRenew = this.#pendingChange === null && nowUs >= this.#nextProposalAtUs;
     if (mayRenew) this.#propose({ type: 'renew', name, token });
-    this.#wakeUs = this.#pendingChange === null ? Math.min(this.#dueUs, untilUs) : untilUs;
+    this.#wakeAtUs =
+      this.#pendingChange === null
+        ? Math.min(this.#nextProposalAtUs, trustedUntilUs)
+        : trustedUntilUs;
   }
 
-  #resign(why: TermEnd, nowUs: number): void {
+  #resign(why: TermEndReason, nowUs: number): void {
     this.#pendingChange = null;
-    this.#dueUs = nowUs + CLEAN_UP_US;
+    this.#nextProposalAtUs = nowUs + CALLBACK_CLEAN_UP_US;
     this.#phase.enter('resigning');
     this.#effects.push({ type: 'abort', why });
   }
 
   #stepReleasing({ nowUs }: CandidacyInput): void {
-    if (this.#isCallbackRunning && nowUs < this.#dueUs) {
-      this.#wakeUs = this.#dueUs;
+    if (this.#isCallbackRunning && nowUs < this.#nextProposalAtUs) {
+      this.#wakeAtUs = this.#nextProposalAtUs;
       return;
     }
     this.#effects.push({ type: 'propose', change: { type: 'release', name: this.#options.name } });
-    this.#dueUs = nowUs + RETRY_US;
+    this.#nextProposalAtUs = nowUs + PROPOSAL_RETRY_US;
     this.#phase.enter('waiting');
   }
 
@@ -201,11 +204,11 @@ export class Candidacy {
     }
     const { host, name, ttlMs } = this.#options;
     // This host knows that it has no term, so it need not wait for a lease in its own name.
-    const isFree = lease === null || lease.host === host;
-    const expiresUs = isFree ? 0 : this.#observedLease.sinceUs + lease.ttlMs * 1000;
-    const atUs = Math.max(expiresUs, this.#dueUs, this.#backOff.untilUs);
-    if (nowUs < atUs) {
-      this.#wakeUs = atUs;
+    const isLeaseFree = lease === null || lease.host === host;
+    const expiresUs = isLeaseFree ? 0 : this.#observedLease.sinceUs + lease.ttlMs * 1000;
+    const acquireAtUs = Math.max(expiresUs, this.#nextProposalAtUs, this.#backOff.untilUs);
+    if (nowUs < acquireAtUs) {
+      this.#wakeAtUs = acquireAtUs;
       return;
     }
     this.#phase.enter('acquiring');

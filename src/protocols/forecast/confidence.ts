@@ -4,22 +4,22 @@
  */
 import type { Interval } from '../../ports/placement.ts';
 
-const SCORES_MAX = 200;
+const ERROR_HISTORY_MAX = 200;
 /** The learning rate for the interval's width. A higher rate makes intervals uselessly wide. */
 const LEARNING_RATE = 0.02;
 
 export class ConfidenceEstimator {
   /** The target fraction of actual values that fall outside the interval. */
   readonly #targetMissRate: number;
-  /** Errors as |ln(actual / forecast)|, oldest first. `#sorted` has the same values in order. */
-  readonly #scores: number[] = [];
-  readonly #sorted: number[] = [];
-  #level: number;
+  /** Errors as |ln(actual / forecast)|, oldest first. `#sortedLogErrors` has the same values in order. */
+  readonly #recentLogErrors: number[] = [];
+  readonly #sortedLogErrors: number[] = [];
+  #adaptedMissRate: number;
 
   /** `targetConfidence` is the target coverage, such as 0.9. */
   constructor(targetConfidence: number) {
     this.#targetMissRate = 1 - targetConfidence;
-    this.#level = this.#targetMissRate;
+    this.#adaptedMissRate = this.#targetMissRate;
   }
 
   /**
@@ -27,22 +27,26 @@ export class ConfidenceEstimator {
    * samples.
    */
   interval(forecast: number): Interval | null {
-    const width = this.#width();
-    return width === null
+    const logHalfWidth = this.#width();
+    return logHalfWidth === null
       ? null
-      : { low: forecast * Math.exp(-width), high: forecast * Math.exp(width) };
+      : { low: forecast * Math.exp(-logHalfWidth), high: forecast * Math.exp(logHalfWidth) };
   }
 
   /** Records the outcome of a forecast. */
   recordOutcome(forecast: number, actual: number): void {
-    const score = Math.abs(Math.log(actual / forecast));
-    const width = this.#width();
-    if (width !== null)
-      this.#level += LEARNING_RATE * (this.#targetMissRate - (score > width ? 1 : 0));
-    this.#scores.push(score);
-    this.#sorted.splice(lowerBoundIndex(score, this.#sorted), 0, score);
-    if (this.#scores.length <= SCORES_MAX) return;
-    this.#sorted.splice(lowerBoundIndex(this.#scores.shift() as number, this.#sorted), 1);
+    const logError = Math.abs(Math.log(actual / forecast));
+    const logHalfWidth = this.#width();
+    if (logHalfWidth !== null)
+      this.#adaptedMissRate +=
+        LEARNING_RATE * (this.#targetMissRate - (logError > logHalfWidth ? 1 : 0));
+    this.#recentLogErrors.push(logError);
+    this.#sortedLogErrors.splice(lowerBoundIndex(logError, this.#sortedLogErrors), 0, logError);
+    if (this.#recentLogErrors.length <= ERROR_HISTORY_MAX) return;
+    this.#sortedLogErrors.splice(
+      lowerBoundIndex(this.#recentLogErrors.shift() as number, this.#sortedLogErrors),
+      1,
+    );
   }
 
   /**
@@ -50,19 +54,19 @@ export class ConfidenceEstimator {
    * it.
    */
   #width(): number | null {
-    const count = this.#sorted.length;
+    const count = this.#sortedLogErrors.length;
     if (Math.ceil((1 - this.#targetMissRate) * (count + 1)) > count) return null;
-    const rank = Math.ceil((1 - this.#level) * (count + 1));
-    return this.#sorted[Math.min(count, Math.max(1, rank)) - 1] ?? null;
+    const rank = Math.ceil((1 - this.#adaptedMissRate) * (count + 1));
+    return this.#sortedLogErrors[Math.min(count, Math.max(1, rank)) - 1] ?? null;
   }
 }
 
-/** The index of the first entry that is at least `score`. */
-function lowerBoundIndex(score: number, sorted: readonly number[]): number {
+/** The index of the first entry that is at least `logError`. */
+function lowerBoundIndex(logError: number, sorted: readonly number[]): number {
   let [low, high] = [0, sorted.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if ((sorted[middle] as number) < score) low = middle + 1;
+    if ((sorted[middle] as number) < logError) low = middle + 1;
     else high = middle;
   }
   return low;

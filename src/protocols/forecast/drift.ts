@@ -10,7 +10,7 @@ const OUTLIER_FACTOR = 1.5;
  * Bounds on the number of earlier samples to compare with: two to five minutes, at one sample per
  * five seconds.
  */
-const SAMPLES_MIN = 24;
+const BASELINE_SAMPLES_MIN = 24;
 const SAMPLES_MAX = 60;
 
 export class DriftDetector {
@@ -22,14 +22,17 @@ export class DriftDetector {
    */
   add(value: number): readonly number[] | null {
     this.#samples = [...this.#samples.slice(1 - SAMPLES_MAX), value];
-    const [before, run] = [
+    const [baseline, latestRun] = [
       this.#samples.slice(0, -OUTLIER_RUN_LENGTH),
       this.#samples.slice(-OUTLIER_RUN_LENGTH),
     ];
-    if (before.length < SAMPLES_MIN || !(isFarBelow(run, before) || isFarBelow(before, run)))
+    if (
+      baseline.length < BASELINE_SAMPLES_MIN ||
+      !(isFarBelow(latestRun, baseline) || isFarBelow(baseline, latestRun))
+    )
       return null;
-    this.#samples = run;
-    return run;
+    this.#samples = latestRun;
+    return latestRun;
   }
 }
 

@@ -14,7 +14,7 @@ export interface MigrationForecastInput {
   readonly maxDowntimeMs: number;
 }
 
-const ROUNDS_MAX = 40;
+const PRECOPY_ROUNDS_MAX = 40;
 
 /** The total time in milliseconds, including downtime. Null if pre-copy would not converge. */
 export function estimateMigrationMs({
@@ -26,14 +26,15 @@ export function estimateMigrationMs({
   if (bytesPerSec <= 0) return null;
   let remainingBytes = bytes;
   let seconds = 0;
-  for (let round = 0; round < ROUNDS_MAX; round += 1) {
+  for (let round = 0; round < PRECOPY_ROUNDS_MAX; round += 1) {
     const roundSeconds = remainingBytes / bytesPerSec;
     seconds += roundSeconds;
     // A round this short fits within the allowed downtime, so it is the last one.
     if (roundSeconds * 1000 <= maxDowntimeMs) return seconds * 1000;
-    const next = dirtiedBytesAfter(roundSeconds);
-    if (next >= remainingBytes && next > (maxDowntimeMs / 1000) * bytesPerSec) return null;
-    remainingBytes = next;
+    const nextRoundBytes = dirtiedBytesAfter(roundSeconds);
+    if (nextRoundBytes >= remainingBytes && nextRoundBytes > (maxDowntimeMs / 1000) * bytesPerSec)
+      return null;
+    remainingBytes = nextRoundBytes;
   }
   return null;
 }
@@ -51,12 +52,12 @@ export function steadyDirtyModel(
  * that it keeps writing until the end. Null if it dirties memory at least as fast as the link
  * sends.
  */
-export function timeLeftMs(
+export function estimateTimeLeftMs(
   remainingBytes: number,
   bytesPerSec: number,
   dirtyBytesPerSec: number,
 ): Interval | null {
   if (bytesPerSec <= 0 || dirtyBytesPerSec >= bytesPerSec) return null;
-  const after = (rate: number): number => Math.ceil((remainingBytes / rate) * 1000);
-  return { low: after(bytesPerSec), high: after(bytesPerSec - dirtyBytesPerSec) };
+  const msAtRate = (rate: number): number => Math.ceil((remainingBytes / rate) * 1000);
+  return { low: msAtRate(bytesPerSec), high: msAtRate(bytesPerSec - dirtyBytesPerSec) };
 }

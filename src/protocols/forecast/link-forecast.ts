@@ -6,13 +6,13 @@
 import type { LinkForecast } from '../../ports/placement.ts';
 import { ConfidenceEstimator } from './confidence.ts';
 import { DriftDetector } from './drift.ts';
-import { Ar1, Ewma, type Predictor } from './predictors.ts';
+import { Ar1Predictor, EwmaPredictor, type Predictor } from './predictors.ts';
 
 export const SAMPLE_SECONDS = 5;
 /** The forecast is the mean of this many future samples. */
 export const HORIZON_SAMPLES = 6;
 /** How many recent forecast errors are kept for each predictor: one hour's worth. */
-const ERRORS_MAX = 720;
+const ERROR_HISTORY_MAX = 720;
 /** A floor for samples, because errors are ratios and a rate of 0 would break them. */
 const BYTES_PER_SEC_MIN = 1;
 /**
@@ -20,7 +20,7 @@ const BYTES_PER_SEC_MIN = 1;
  * third more error gives a tenth of the weight. Predictors with similar errors are averaged, which
  * beats either one alone.
  */
-const WEIGHT_POWER = 8;
+const ERROR_WEIGHT_EXPONENT = 8;
 
 interface ScoredPredictor {
   readonly predictor: Predictor;
@@ -38,14 +38,15 @@ interface PendingForecast {
 }
 
 export class LinkForecaster {
-  readonly #scoredPredictors: readonly ScoredPredictor[] = [new Ewma(), new Ar1()].map(
-    (predictor) => {
-      return { predictor, errors: [], errorSum: 0 };
-    },
-  );
+  readonly #scoredPredictors: readonly ScoredPredictor[] = [
+    new EwmaPredictor(),
+    new Ar1Predictor(),
+  ].map((predictor) => {
+    return { predictor, errors: [], errorSum: 0 };
+  });
   readonly #confidence80 = new ConfidenceEstimator(0.8);
   readonly #confidence90 = new ConfidenceEstimator(0.9);
-  readonly #drift = new DriftDetector();
+  readonly #driftDetector = new DriftDetector();
   readonly #pendingForecasts: PendingForecast[] = [];
   readonly #recentSamples: number[] = [];
 
@@ -56,13 +57,13 @@ export class LinkForecaster {
     if (this.#recentSamples.length > HORIZON_SAMPLES) this.#recentSamples.shift();
     if (this.#pendingForecasts.length === HORIZON_SAMPLES)
       this.#scoreForecast(this.#pendingForecasts.shift() as PendingForecast);
-    const sinceDrift = this.#drift.add(value);
+    const samplesSinceDrift = this.#driftDetector.add(value);
     for (const { predictor } of this.#scoredPredictors) {
-      if (sinceDrift !== null) predictor.forget();
-      for (const sample of sinceDrift ?? [value]) predictor.add(sample);
+      if (samplesSinceDrift !== null) predictor.reset();
+      for (const sample of samplesSinceDrift ?? [value]) predictor.add(sample);
     }
     const forecasts = this.#scoredPredictors.map(
-      ({ predictor }) => predictor.mean(HORIZON_SAMPLES) ?? value,
+      ({ predictor }) => predictor.predictMean(HORIZON_SAMPLES) ?? value,
     );
     const [ewma = value, ar1 = value] = forecasts;
     this.#pendingForecasts.push({
@@ -74,37 +75,37 @@ export class LinkForecaster {
   /** The current forecast of the link's rate. Null before the first sample. */
   forecast(): LinkForecast | null {
     const publishedForecast = this.#pendingForecasts.at(-1)?.publishedForecast;
-    const by = this.#scoredPredictors[this.#ar1Weight() > 0.5 ? 1 : 0]?.predictor.name;
-    if (publishedForecast === undefined || by === undefined) return null;
+    const dominantModel = this.#scoredPredictors[this.#ar1Weight() > 0.5 ? 1 : 0]?.predictor.name;
+    if (publishedForecast === undefined || dominantModel === undefined) return null;
     const [within80, within90] = [this.#confidence80, this.#confidence90].map((each) =>
       each.interval(publishedForecast),
     );
     return {
       bytesPerSec: publishedForecast,
-      by,
+      by: dominantModel,
       within80: within80 ?? null,
       within90: within90 ?? null,
     };
   }
 
   #scoreForecast({ forecasts, publishedForecast }: PendingForecast): void {
-    const actual =
+    const actualMeanRate =
       this.#recentSamples.reduce((sum, value) => sum + value, 0) / this.#recentSamples.length;
     for (const [at, scoredPredictor] of this.#scoredPredictors.entries()) {
-      const error = Math.abs((forecasts[at] as number) - actual);
+      const error = Math.abs((forecasts[at] as number) - actualMeanRate);
       scoredPredictor.errors.push(error);
       scoredPredictor.errorSum += error;
-      if (scoredPredictor.errors.length > ERRORS_MAX)
+      if (scoredPredictor.errors.length > ERROR_HISTORY_MAX)
         scoredPredictor.errorSum -= scoredPredictor.errors.shift() as number;
     }
-    this.#confidence80.recordOutcome(publishedForecast, actual);
-    this.#confidence90.recordOutcome(publishedForecast, actual);
+    this.#confidence80.recordOutcome(publishedForecast, actualMeanRate);
+    this.#confidence90.recordOutcome(publishedForecast, actualMeanRate);
   }
 
   #ar1Weight(): number {
     const [ewma = 1, ar1 = 1] = this.#scoredPredictors.map(({ errorSum }) =>
       Math.max(BYTES_PER_SEC_MIN, errorSum),
     );
-    return 1 / (1 + (ar1 / ewma) ** WEIGHT_POWER);
+    return 1 / (1 + (ar1 / ewma) ** ERROR_WEIGHT_EXPONENT);
   }
 }

@@ -31,18 +31,18 @@ const PAGE_BYTES = 4096;
  * shorter second one. If the first rate is below this fraction of the second, the memory dirtied in
  * the first round is taken as the guest's write working set.
  */
-const HOT_SET_RATIO = 0.7;
+const HOT_SET_RATE_RATIO_MAX = 0.7;
 /**
  * A migration must send at least this many bytes to give a usable link rate. A smaller transfer
  * would measure latency and buffers rather than bandwidth.
  */
-const RATE_BYTES_MIN = 4 * 2 ** 20;
+const RATE_SAMPLE_BYTES_MIN = 4 * 2 ** 20;
 /** A rate above this fraction of the bandwidth limit reflects the limit, not the link. */
 const RATE_LIMITED_FRACTION = 0.8;
 
 export class MigrationMeter {
-  readonly #begunUs: number;
-  #last: MigrationSample;
+  readonly #startedAtUs: number;
+  #lastSample: MigrationSample;
   #copyingUs = 0;
   #lowestBandwidthLimit = Number.POSITIVE_INFINITY;
   #firstRound: { readonly rate: number; readonly seconds: number } | null = null;
@@ -52,16 +52,16 @@ export class MigrationMeter {
   #secondRoundDirtyRate = 0;
 
   constructor(first: MigrationSample) {
-    this.#begunUs = first.nowUs;
-    this.#last = first;
+    this.#startedAtUs = first.nowUs;
+    this.#lastSample = first;
   }
 
   add(sample: MigrationSample): void {
     const { nowUs, dirtyBytesPerSec: rate, maxBandwidth } = sample;
-    if (this.#last.isCopying) this.#copyingUs += nowUs - this.#last.nowUs;
+    if (this.#lastSample.isCopying) this.#copyingUs += nowUs - this.#lastSample.nowUs;
     if (maxBandwidth > 0)
       this.#lowestBandwidthLimit = Math.min(this.#lowestBandwidthLimit, maxBandwidth);
-    this.#last = sample;
+    this.#lastSample = sample;
     if (rate === 0) return;
     this.#firstRound ??= { rate, seconds: this.#copyingUs / 1e6 };
     if (rate !== this.#firstRound.rate) this.#secondRoundDirtyRate ||= rate;
@@ -72,24 +72,24 @@ export class MigrationMeter {
    * migration has completed.
    */
   profile(): GuestProfile {
-    const { totalBytes, zeroPages, wireBytes, nowUs } = this.#last;
-    const { duplicatePages, deltaPages, compressedPages, rawPages } = this.#last;
+    const { totalBytes, zeroPages, wireBytes, nowUs } = this.#lastSample;
+    const { duplicatePages, deltaPages, compressedPages, rawPages } = this.#lastSample;
     const sentBytes = (duplicatePages + deltaPages + compressedPages + rawPages) * PAGE_BYTES;
     const { rate, seconds } = this.#firstRound ?? { rate: 0, seconds: 0 };
-    const hasHotSet = rate < HOT_SET_RATIO * this.#secondRoundDirtyRate;
+    const hasHotSet = rate < HOT_SET_RATE_RATIO_MAX * this.#secondRoundDirtyRate;
     return {
       filledBytes: Math.max(0, totalBytes - zeroPages * PAGE_BYTES),
       codecGain: Math.max(1, sentBytes / Math.max(1, wireBytes)),
       dirtyBytesPerSec: hasHotSet ? this.#secondRoundDirtyRate : rate,
       hotBytes: hasHotSet ? rate * seconds : totalBytes,
-      fixedMs: (nowUs - this.#begunUs - this.#copyingUs) / 1000,
+      fixedMs: (nowUs - this.#startedAtUs - this.#copyingUs) / 1000,
     };
   }
 
   /** Bytes per second on the wire, or null if the migration was too small or was rate-limited. */
   linkRate(): number | null {
-    const { wireBytes } = this.#last;
-    if (wireBytes < RATE_BYTES_MIN || this.#copyingUs === 0) return null;
+    const { wireBytes } = this.#lastSample;
+    if (wireBytes < RATE_SAMPLE_BYTES_MIN || this.#copyingUs === 0) return null;
     const rate = (wireBytes / this.#copyingUs) * 1e6;
     return rate < RATE_LIMITED_FRACTION * this.#lowestBandwidthLimit ? rate : null;
   }

@@ -8,17 +8,17 @@ import type { LinkForecast } from '../../ports/placement.ts';
 export interface Predictor {
   readonly name: LinkForecast['by'];
   add(value: number): void;
-  forget(): void;
+  reset(): void;
   /** Mean of the next `steps` samples; null before the first. */
-  mean(steps: number): number | null;
+  predictMean(steps: number): number | null;
 }
 
 const EWMA_WEIGHT = 0.3;
-const AR_SAMPLES = 60;
+const AR_WINDOW_SAMPLES = 60;
 /** A couple of samples is too few to estimate their correlation. */
 const AR_SAMPLES_MIN = 5;
 
-export class Ewma implements Predictor {
+export class EwmaPredictor implements Predictor {
   readonly name = 'ewma';
   #mean: number | null = null;
 
@@ -26,47 +26,48 @@ export class Ewma implements Predictor {
     this.#mean = this.#mean === null ? value : this.#mean + EWMA_WEIGHT * (value - this.#mean);
   }
 
-  forget(): void {
+  reset(): void {
     this.#mean = null;
   }
 
-  mean(): number | null {
+  predictMean(): number | null {
     return this.#mean;
   }
 }
 
-export class Ar1 implements Predictor {
+export class Ar1Predictor implements Predictor {
   readonly name = 'ar1';
-  readonly #values: number[] = [];
+  readonly #recentSamples: number[] = [];
 
   add(value: number): void {
-    this.#values.push(value);
-    if (this.#values.length > AR_SAMPLES) this.#values.shift();
+    this.#recentSamples.push(value);
+    if (this.#recentSamples.length > AR_WINDOW_SAMPLES) this.#recentSamples.shift();
   }
 
-  forget(): void {
-    this.#values.length = 0;
+  reset(): void {
+    this.#recentSamples.length = 0;
   }
 
-  mean(steps: number): number | null {
-    const last = this.#values.at(-1);
+  predictMean(steps: number): number | null {
+    const last = this.#recentSamples.at(-1);
     if (last === undefined) return null;
-    if (this.#values.length < AR_SAMPLES_MIN) return last;
-    const mean = this.#values.reduce((sum, value) => sum + value, 0) / this.#values.length;
-    const autocorrelation = correlation(this.#values, mean);
-    let share = 0;
+    if (this.#recentSamples.length < AR_SAMPLES_MIN) return last;
+    const mean =
+      this.#recentSamples.reduce((sum, value) => sum + value, 0) / this.#recentSamples.length;
+    const autocorrelation = lag1Autocorrelation(this.#recentSamples, mean);
+    let decaySum = 0;
     for (let step = 1, power = autocorrelation; step <= steps; step += 1, power *= autocorrelation)
-      share += power;
-    return mean + ((last - mean) * share) / steps;
+      decaySum += power;
+    return mean + ((last - mean) * decaySum) / steps;
   }
 }
 
 /** The lag-1 autocorrelation, clamped to between 0 and 0.99. */
-function correlation(values: readonly number[], mean: number): number {
-  let [together, alone] = [0, 0];
+function lag1Autocorrelation(values: readonly number[], mean: number): number {
+  let [covarianceSum, varianceSum] = [0, 0];
   for (const [at, value] of values.entries()) {
-    alone += (value - mean) ** 2;
-    if (at > 0) together += (value - mean) * ((values[at - 1] as number) - mean);
+    varianceSum += (value - mean) ** 2;
+    if (at > 0) covarianceSum += (value - mean) * ((values[at - 1] as number) - mean);
   }
-  return alone === 0 ? 0 : Math.min(0.99, Math.max(0, together / alone));
+  return varianceSum === 0 ? 0 : Math.min(0.99, Math.max(0, covarianceSum / varianceSum));
 }

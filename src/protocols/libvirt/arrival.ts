@@ -41,15 +41,15 @@ const FINISH_ATTEMPTS_MAX = 3;
 export class DomainArrival implements Machine<Input, Effect> {
   readonly #phases = new Phases<ArrivalOperation | 'start'>('an arrival', TRANSITIONS, 'start');
   readonly #vm: string;
-  readonly #wasFinishing: boolean;
-  #jobWaits = 0;
+  readonly #mayHaveSentFinish: boolean;
+  #jobWaitCount = 0;
   #finishAttempts = 0;
-  #refusal: DwcpError | null = null;
+  #finishError: DwcpError | null = null;
 
-  /** `wasFinishing`: an earlier agent may have sent Finish. */
-  constructor(vm: string, wasFinishing: boolean) {
+  /** `mayHaveSentFinish`: an earlier agent may have sent Finish. */
+  constructor(vm: string, mayHaveSentFinish: boolean) {
     this.#vm = vm;
-    this.#wasFinishing = wasFinishing;
+    this.#mayHaveSentFinish = mayHaveSentFinish;
   }
 
   step(input: Input): readonly Effect[] {
@@ -58,7 +58,7 @@ export class DomainArrival implements Machine<Input, Effect> {
   }
 
   #begin(): Effect {
-    return this.#startOperation(this.#wasFinishing ? 'lookForJob' : 'noteFinishing');
+    return this.#startOperation(this.#mayHaveSentFinish ? 'lookForJob' : 'noteFinishing');
   }
 
   #onOperationDone(operation: ArrivalOperation, outcome: Outcome<unknown>): Effect {
@@ -66,7 +66,7 @@ export class DomainArrival implements Machine<Input, Effect> {
       case 'noteFinishing':
         return outcome.ok ? this.#finish() : { type: 'done', outcome: failed(outcome.error) };
       case 'finish':
-        if (!outcome.ok) this.#refusal = outcome.error;
+        if (!outcome.ok) this.#finishError = outcome.error;
         return this.#startOperation(outcome.ok ? 'settle' : 'lookForJob');
       case 'lookForJob':
         if (!outcome.ok) return this.#startOperation('wait');
@@ -88,25 +88,25 @@ export class DomainArrival implements Machine<Input, Effect> {
   }
 
   #onJobStillActive(): Effect {
-    this.#jobWaits += 1;
-    if (this.#jobWaits <= JOB_WAITS_MAX) return this.#startOperation('wait');
+    this.#jobWaitCount += 1;
+    if (this.#jobWaitCount <= JOB_WAITS_MAX) return this.#startOperation('wait');
     if (this.#finishAttempts < FINISH_ATTEMPTS_MAX) return this.#finish();
     return this.#failWithUnknownOutcome(new DwcpError('ERR_DWCP_TIMEOUT', 'its job did not end'));
   }
 
   #finish(): Effect {
-    this.#jobWaits = 0;
+    this.#jobWaitCount = 0;
     this.#finishAttempts += 1;
     return this.#startOperation('finish');
   }
 
   #failWithUnknownOutcome(cause: DwcpError): Effect {
-    const what = `libvirt did not finish the migration of "${this.#vm}", which may have run for a moment: ${(this.#refusal ?? cause).message}`;
+    const message = `libvirt did not finish the migration of "${this.#vm}", which may have run for a moment: ${(this.#finishError ?? cause).message}`;
     const hint =
       'The source host still holds the original process, paused. Check with: dwcp status';
     return {
       type: 'done',
-      outcome: failed(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, { hint })),
+      outcome: failed(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint })),
     };
   }
 

@@ -7,7 +7,7 @@
  */
 
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import { findAll, formatXml, parseXml, update, withAttributes } from './xml.ts';
+import { findAll, formatXml, parseXml, updateElements, withAttributes } from './xml.ts';
 
 const DEFAULT_DAC_LABEL = "<seclabel type='dynamic' model='dac' relabel='yes'/>\n";
 
@@ -28,14 +28,16 @@ export function findDomainChange(
     backingChains(parseXml(describedLiveXml)) === backingChains(current);
   const comparable = (domain: XmlElement): XmlElement => {
     // The guest's balloon changes `currentMemory` at any time.
-    const lasting = withoutDefaultDacLabel(update(domain, 'currentMemory', () => null));
-    return hasSameChains ? update(lasting, 'devices/disk/backingStore', () => null) : lasting;
+    const lasting = withoutDefaultDacLabel(updateElements(domain, 'currentMemory', () => null));
+    return hasSameChains
+      ? updateElements(lasting, 'devices/disk/backingStore', () => null)
+      : lasting;
   };
   return firstDifference(comparable(described), comparable(current), '/domain');
 }
 
 function withoutDefaultDacLabel(domain: XmlElement): XmlElement {
-  return update(domain, 'seclabel', (label) =>
+  return updateElements(domain, 'seclabel', (label) =>
     formatXml(label) === DEFAULT_DAC_LABEL ? null : label,
   );
 }
@@ -43,7 +45,7 @@ function withoutDefaultDacLabel(domain: XmlElement): XmlElement {
 /** The backing chains of all disks as one text. Only the live XML numbers their layers. */
 function backingChains(domain: XmlElement): string {
   const withoutIndexes = (layer: XmlElement): XmlElement =>
-    update(withAttributes(layer, { index: null }), 'backingStore', withoutIndexes);
+    updateElements(withAttributes(layer, { index: null }), 'backingStore', withoutIndexes);
   const chains = findAll(domain, 'devices/disk').map((disk) =>
     findAll(disk, 'backingStore').map((layer) => formatXml(withoutIndexes(layer))),
   );

@@ -2,7 +2,7 @@
 
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
+import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { EMPTY_VM, type VmFacts } from '../placement/cluster.ts';
 import {
@@ -18,7 +18,7 @@ import {
   formatXml,
   parseXml,
   textAt,
-  update,
+  updateElements,
   withAttributes,
 } from './xml.ts';
 
@@ -26,21 +26,21 @@ const TPM_STATE_DIRECTORY = '/var/lib/libvirt/swtpm';
 const isEmulatedTpm = (backend: XmlElement): boolean => backend.attributes['type'] === 'emulator';
 
 /** The machine property by which placement keeps domains off hosts without libvirt. */
-export const NEEDS_LIBVIRT: Readonly<Record<string, string>> = { hypervisor: 'libvirt' };
+export const LIBVIRT_MACHINE_PROPERTY: Readonly<Record<string, string>> = { hypervisor: 'libvirt' };
 
-export function domainFacts(vm: string, xml: string): VmFacts {
-  const root = parseHead(xml) ?? parseXml(xml);
+export function vmFactsFromXml(vm: string, xml: string): VmFacts {
+  const root = parseUpToDevices(xml) ?? parseXml(xml);
   // libvirt always writes the size in KiB.
   const memoryBytes = (Number(textAt(root, 'memory')) || 0) * 1024;
   const cpus = Number(attributeAt(root, 'vcpu', 'current') ?? textAt(root, 'vcpu')) || 1;
-  return { ...EMPTY_VM, name: vm, memoryBytes, cpus, machine: NEEDS_LIBVIRT };
+  return { ...EMPTY_VM, name: vm, memoryBytes, cpus, machine: LIBVIRT_MACHINE_PROPERTY };
 }
 
 /**
  * The domain up to its devices, which are most of the text. Null unless that part is well-formed
  * and has the sizes, as it does when libvirt wrote it.
  */
-function parseHead(xml: string): XmlElement | null {
+function parseUpToDevices(xml: string): XmlElement | null {
   const end = xml.indexOf('<devices>');
   const head = end < 0 ? null : outcomeOf(() => parseXml(`${xml.slice(0, end)}</domain>`));
   return head?.ok && find(head.value, 'memory') && find(head.value, 'vcpu') ? head.value : null;
@@ -53,24 +53,24 @@ export function writtenFiles({ xml, uuid }: Pick<DomainSpec, 'xml' | 'uuid'>): r
 
 export function filesWrittenBy(root: XmlElement, uuid: string): readonly string[] {
   const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
-  const nvram = findAll(root, 'os/nvram').map((each) => sourceOf(each) ?? each.text.trim());
+  const nvram = findAll(root, 'os/nvram').map((each) => sourcePathOf(each) ?? each.text.trim());
   const tpm = emulatedTpms(root).map(
     (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATE_DIRECTORY}/${uuid}`,
   );
-  return [...disks.map(sourceOf), ...nvram, ...tpm].flatMap((file) => file || []);
+  return [...disks.map(sourcePathOf), ...nvram, ...tpm].flatMap((file) => file || []);
 }
 
-export function writtenDisks(
+export function writableDisksOf(
   domain: XmlElement,
   sharedDisks: readonly string[] = [],
-): readonly WrittenDisk[] {
+): readonly WritableDisk[] {
   return disksOf(domain).flatMap(({ file, isReadOnly, isShareable, element }) => {
     if (isReadOnly || find(element, 'transient') !== undefined) return [];
-    const place =
+    const location =
       file === null
         ? networkDiskLocationOf(element)
         : diskLocationOf(file, isDeclaredShared(file, sharedDisks));
-    return place === null ? [] : { ...place, isShareable };
+    return location === null ? [] : { ...location, isShareable };
   });
 }
 
@@ -83,13 +83,13 @@ function networkDiskLocationOf(disk: XmlElement): DiskLocation | null {
   return protocol === undefined ? null : networkDiskLocation(protocol, name, servers);
 }
 
-function sourceOf(device: XmlElement): string | undefined {
+function sourcePathOf(device: XmlElement): string | undefined {
   const { file, dev, dir, pool, volume, protocol } = find(device, 'source')?.attributes ?? {};
   if (protocol !== undefined) return undefined;
   return file ?? dev ?? dir ?? (pool && `${pool}/${volume}`);
 }
 
-export function localFiles(spec: DomainSpec): readonly string[] {
+export function unsharedWritableFiles(spec: DomainSpec): readonly string[] {
   return writtenFiles(spec).filter((file) => !isDeclaredShared(file, spec.sharedDisks));
 }
 
@@ -104,13 +104,13 @@ export function isDeclaredShared(file: string, sharedDisks: readonly string[]): 
  */
 export function withPersistentTpmXml(xml: string): string {
   const root = parseXml(xml);
-  const isAtRisk = (backend: XmlElement): boolean =>
+  const lacksPersistentState = (backend: XmlElement): boolean =>
     backend.attributes['persistent_state'] !== 'yes';
-  return emulatedTpms(root).some(isAtRisk) ? formatXml(withPersistentTpm(root)) : xml;
+  return emulatedTpms(root).some(lacksPersistentState) ? formatXml(withPersistentTpm(root)) : xml;
 }
 
 export function withPersistentTpm(domain: XmlElement): XmlElement {
-  return update(domain, 'devices/tpm/backend', (backend) =>
+  return updateElements(domain, 'devices/tpm/backend', (backend) =>
     isEmulatedTpm(backend) ? withAttributes(backend, { persistent_state: 'yes' }) : backend,
   );
 }

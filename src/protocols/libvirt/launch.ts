@@ -1,7 +1,7 @@
 /** What the two hosts of a domain's migration tell each other. All of it is a peer's until checked. */
 
 import type { GuestDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
-import type { PortData } from '../../ports/libvirt/host.ts';
+import type { SwitchPortData } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
@@ -17,18 +17,18 @@ export interface DomainLaunch {
   readonly declaredShared: readonly string[];
 }
 
-const UUID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+const UUID_PATTERN = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 /** A cookie can also carry a whole domain, and addresses to which libvirtd would connect. */
-const COOKIE_ELEMENTS: ReadonlySet<string> = new Set([
+const ALLOWED_COOKIE_ELEMENTS: ReadonlySet<string> = new Set([
   ...['name', 'uuid', 'hostname', 'hostuuid', 'feature'],
   ...['capabilities', 'cpu', 'allowReboot', 'lockstate'],
 ]);
 
-export function readLaunch(launch: GuestDescription['launch'] = {}): DomainLaunch {
+export function readDomainLaunch(launch: GuestDescription['launch'] = {}): DomainLaunch {
   const { uuid, xml, definition, cookie, declaredShared } = launch;
   const isValid =
     typeof uuid === 'string' &&
-    UUID.test(uuid) &&
+    UUID_PATTERN.test(uuid) &&
     typeof xml === 'string' &&
     typeof definition === 'string' &&
     typeof cookie === 'string' &&
@@ -38,14 +38,15 @@ export function readLaunch(launch: GuestDescription['launch'] = {}): DomainLaunc
   throw protocolViolation('the source sent an invalid description of the libvirt domain');
 }
 
-export function readPortData({ portData }: GuestDescription['launch']): PortData | null {
+export function readPortData({ portData }: GuestDescription['launch']): SwitchPortData | null {
   if (portData === undefined) return null;
   const ports = fieldsOf(portData);
-  if (Object.values(ports).every((data) => typeof data === 'string')) return ports as PortData;
+  if (Object.values(ports).every((data) => typeof data === 'string'))
+    return ports as SwitchPortData;
   throw protocolViolation('the source sent invalid Open vSwitch port data');
 }
 
-export function cookieOf(endpoint: IncomingEndpoint): Uint8Array {
+export function filteredCookieOf(endpoint: IncomingEndpoint): Uint8Array {
   const { cookie } = endpoint;
   if (typeof cookie === 'string') return filterCookie(cookie);
   throw protocolViolation("the destination's answer lacks libvirt's migration cookie");
@@ -60,13 +61,13 @@ export function filterCookie(text: string): Uint8Array {
   if (text === '') return new Uint8Array(0);
   const root = parseXml(text, "the peer's migration cookie");
   const children = root.children.filter(
-    (part) => COOKIE_ELEMENTS.has(part.name) || isSpiceAddress(part),
+    (part) => ALLOWED_COOKIE_ELEMENTS.has(part.name) || isSpiceAddress(part),
   );
   return new TextEncoder().encode(`${formatXml({ ...root, children })}\0`);
 }
 
 /** Whether libvirt will send SPICE viewers on to the destination. Takes an allowed cookie. */
-export function redirectsViewers(cookie: Uint8Array): boolean {
+export function redirectsSpiceViewers(cookie: Uint8Array): boolean {
   return cookieText(cookie).includes('<graphics ');
 }
 

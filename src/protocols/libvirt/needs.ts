@@ -3,80 +3,98 @@
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { FileNeed, InterfaceNeed, Need, Platform } from '../../ports/vmm/needs.ts';
 import { type DomainDisk, disksOf } from './disks/domain-disks.ts';
-import { attributeAt, descendants, find, findAll, formatXml, textAt, update } from './xml.ts';
+import {
+  attributeAt,
+  descendants,
+  find,
+  findAll,
+  formatXml,
+  textAt,
+  updateElements,
+} from './xml.ts';
 
 export interface IncomingDomainFacts {
   /** The files of the disks that come along. */
-  readonly copied: readonly string[];
+  readonly copiedFiles: readonly string[];
   /** The CPU that the guest really has, from the migration's cookie. */
   readonly cpu: XmlElement | undefined;
 }
 
 /** Stands for the user that libvirt runs QEMU as, who differs by host. */
-export const QEMU_USER = '@QEMU@';
+export const QEMU_USER_PLACEHOLDER = '@QEMU@';
 /** libvirt creates these for each domain. */
-const LIBVIRT_DIRECTORY = /^(?:\/var\/lib|(?:\/var)?\/run)\/libvirt\/qemu\//;
+const LIBVIRT_DIRECTORY_PATTERN = /^(?:\/var\/lib|(?:\/var)?\/run)\/libvirt\/qemu\//;
 /** QEMU derives these features from the guest's topology, so no host lists them. */
 const TOPOLOGY_FEATURES = /^(?:ht|cmp_legacy|topoext)$/;
 
 /** `arriving` is null for a domain that boots. */
-export function needsOf(domain: XmlElement, arriving: IncomingDomainFacts | null): readonly Need[] {
+export function hostNeedsOfDomain(
+  domain: XmlElement,
+  arriving: IncomingDomainFacts | null,
+): readonly Need[] {
   const disks = disksOf(domain).filter(({ element }) => {
     const policy = attributeAt(element, 'source', 'startupPolicy');
     return policy !== 'optional' && (policy !== 'requisite' || arriving === null);
   });
-  const staying = disks.filter(({ file }) => !arriving?.copied.includes(file ?? ''));
+  const uncopiedDisks = disks.filter(({ file }) => !arriving?.copiedFiles.includes(file ?? ''));
   const bootFiles = ['loader', 'kernel', 'initrd', 'dtb'].flatMap(
     (name) => textAt(domain, `os/${name}`) || [],
   );
   return [
-    ...disks.flatMap(({ element }) => namedNeeds('pool', attributeAt(element, 'source', 'pool'))),
-    ...staying.flatMap((disk) => diskNeeds(disk, domain)),
+    ...disks.flatMap(({ element }) => needIfNamed('pool', attributeAt(element, 'source', 'pool'))),
+    ...uncopiedDisks.flatMap((disk) => diskNeeds(disk, domain)),
     ...bootFiles.map((path): Need => ({ kind: 'file', use: 'file', path })),
     ...findAll(domain, 'devices/interface').flatMap(networkNeeds),
     ...secretNeeds(domain),
     ...findAll(domain, 'devices/graphics').flatMap(consoleNeeds),
     ...findAll(domain, 'devices/*').flatMap(characterDeviceNeeds),
-    ...findAll(domain, 'seclabel').flatMap(labelNeeds),
-    ...processorNeeds(domain, arriving?.cpu),
+    ...findAll(domain, 'seclabel').flatMap(seclabelNeeds),
+    ...machineAndCpuNeeds(domain, arriving?.cpu),
   ];
 }
 
-/** What must still hold for the QEMU that waits for a cutover. `live` is the destination's own XML. */
-export function needsAtCutover(live: XmlElement, pid: number): readonly Need[] {
-  const files = disksOf(live).flatMap((disk) => diskNeeds(disk, live));
-  const taps = findAll(live, 'devices/interface').flatMap((nic) =>
-    linkNeeds(nic).map((need) => ({ ...need, tap: attributeAt(nic, 'target', 'dev') })),
+/** What must still hold for the QEMU that waits for a cutover. `liveDomain` is the destination's own XML. */
+export function needsAtCutover(liveDomain: XmlElement, pid: number): readonly Need[] {
+  const files = disksOf(liveDomain).flatMap((disk) => diskNeeds(disk, liveDomain));
+  const taps = findAll(liveDomain, 'devices/interface').flatMap((nic) =>
+    hostInterfaceNeeds(nic).map((need) => ({ ...need, tap: attributeAt(nic, 'target', 'dev') })),
   );
-  return [...files.map((need) => ({ ...need, openIn: pid })), ...taps];
+  return [...files.map((need) => ({ ...need, openInPid: pid })), ...taps];
 }
 
 function diskNeeds(
   { file, backingFiles, isReadOnly }: DomainDisk,
   domain: XmlElement,
 ): readonly FileNeed[] {
-  const below = backingFiles.map((path): FileNeed => ({ kind: 'file', use: 'file', path }));
-  if (file === null) return below;
-  const hasOwnUser = findAll(domain, 'seclabel').some((label) => userOfLabel(label) !== undefined);
-  const writer = isReadOnly || hasOwnUser ? undefined : QEMU_USER;
-  return [{ kind: 'file', use: isReadOnly ? 'disc' : 'disk', path: file, writer }, ...below];
+  const backingFileNeeds = backingFiles.map(
+    (path): FileNeed => ({ kind: 'file', use: 'file', path }),
+  );
+  if (file === null) return backingFileNeeds;
+  const hasOwnUser = findAll(domain, 'seclabel').some(
+    (label) => userOfSeclabel(label) !== undefined,
+  );
+  const writer = isReadOnly || hasOwnUser ? undefined : QEMU_USER_PLACEHOLDER;
+  return [
+    { kind: 'file', use: isReadOnly ? 'disc' : 'disk', path: file, writer },
+    ...backingFileNeeds,
+  ];
 }
 
 function networkNeeds(nic: XmlElement): readonly Need[] {
   const network = attributeAt(nic, 'source', 'network');
   return [
     // Each host's network chooses its own bridge.
-    ...(nic.attributes['type'] === 'network' ? [] : linkNeeds(nic)),
-    ...namedNeeds('network', network),
-    ...namedNeeds('filter', attributeAt(nic, 'filterref', 'filter')),
+    ...(nic.attributes['type'] === 'network' ? [] : hostInterfaceNeeds(nic)),
+    ...needIfNamed('network', network),
+    ...needIfNamed('filter', attributeAt(nic, 'filterref', 'filter')),
   ];
 }
 
-function linkNeeds(nic: XmlElement): readonly InterfaceNeed[] {
+function hostInterfaceNeeds(nic: XmlElement): readonly InterfaceNeed[] {
   const { bridge, dev } = find(nic, 'source')?.attributes ?? {};
   return nic.attributes['type'] === 'direct'
-    ? namedNeeds('interface', dev)
-    : namedNeeds('bridge', bridge);
+    ? needIfNamed('interface', dev)
+    : needIfNamed('bridge', bridge);
 }
 
 function secretNeeds(domain: XmlElement): readonly Need[] {
@@ -98,7 +116,7 @@ function consoleNeeds(graphics: XmlElement): readonly Need[] {
     address = listen,
     network,
   } = find(graphics, 'listen')?.attributes ?? {};
-  if (type !== 'address') return namedNeeds('network', network);
+  if (type !== 'address') return needIfNamed('network', network);
   const ports = autoport === 'yes' ? [] : [port, tlsPort].map(Number).filter((each) => each > 0);
   return [{ kind: 'address', host: address, ports }];
 }
@@ -106,47 +124,49 @@ function consoleNeeds(graphics: XmlElement): readonly Need[] {
 function characterDeviceNeeds(device: XmlElement): readonly Need[] {
   const { type } = device.attributes;
   const { mode, host = '', service, path } = find(device, 'source')?.attributes ?? {};
-  const isCreated = type === 'file' || (type === 'unix' && mode === 'bind');
-  const needs = [isCreated && path, attributeAt(device, 'log', 'file')].flatMap((file): Need[] => {
-    if (!file || LIBVIRT_DIRECTORY.test(file)) return [];
-    return [{ kind: 'file', use: 'directory', path: file.replace(/[^/]*$/, '') || '/' }];
-  });
+  const qemuCreatesPath = type === 'file' || (type === 'unix' && mode === 'bind');
+  const needs = [qemuCreatesPath && path, attributeAt(device, 'log', 'file')].flatMap(
+    (file): Need[] => {
+      if (!file || LIBVIRT_DIRECTORY_PATTERN.test(file)) return [];
+      return [{ kind: 'file', use: 'directory', path: file.replace(/[^/]*$/, '') || '/' }];
+    },
+  );
   if (type === 'tcp' && mode === 'bind')
     needs.push({ kind: 'address', host, ports: [Number(service)] });
   return needs;
 }
 
-function labelNeeds(label: XmlElement): readonly Need[] {
+function seclabelNeeds(label: XmlElement): readonly Need[] {
   const { type, model } = label.attributes;
   if (type === 'none' || model === 'none') return [];
-  const user = userOfLabel(label);
+  const user = userOfSeclabel(label);
   return [
-    ...namedNeeds('securityModel', model),
-    ...(/^\+?\d+$/.test(user ?? '') ? [] : namedNeeds('user', user)),
+    ...needIfNamed('securityModel', model),
+    ...(/^\+?\d+$/.test(user ?? '') ? [] : needIfNamed('user', user)),
   ];
 }
 
-function userOfLabel(label: XmlElement): string | undefined {
+function userOfSeclabel(label: XmlElement): string | undefined {
   const { type, model } = label.attributes;
   return type === 'static' && model === 'dac' ? textAt(label, 'label')?.split(':')[0] : undefined;
 }
 
-function processorNeeds(domain: XmlElement, cpu = find(domain, 'cpu')): readonly Need[] {
+function machineAndCpuNeeds(domain: XmlElement, cpu = find(domain, 'cpu')): readonly Need[] {
   const { arch, machine } = find(domain, 'os/type')?.attributes ?? {};
   const parts = [textAt(domain, 'devices/emulator'), arch, machine, domain.attributes['type']];
   const platform: Platform = parts.map((part) => part ?? null);
   const needs: Need[] = [{ kind: 'machine', platform }];
   if (cpu === undefined || !textAt(cpu, 'model') || cpu.attributes['check'] === 'none')
     return needs;
-  const compared = update(cpu, '*', (child) => {
+  const comparableCpu = updateElements(cpu, '*', (child) => {
     const isFeature =
       child.name === 'feature' && !TOPOLOGY_FEATURES.test(child.attributes['name'] ?? '');
     return isFeature || child.name === 'model' ? child : null;
   });
-  return [...needs, { kind: 'cpu', platform, xml: formatXml(compared) }];
+  return [...needs, { kind: 'cpu', platform, xml: formatXml(comparableCpu) }];
 }
 
-function namedNeeds<Kind extends Need['kind']>(
+function needIfNamed<Kind extends Need['kind']>(
   kind: Kind,
   name: string | undefined,
 ): readonly { kind: Kind; name: string }[] {

@@ -2,9 +2,9 @@
 import type { Outcome } from '../../util/errors.ts';
 import type { ProcessInput } from '../vmm/machine.ts';
 
-export type Start = { readonly type: 'start' };
+export type StartInput = { readonly type: 'start' };
 
-export type OperationInput<Name> = Start | ProcessInput<Name>;
+export type OperationInput<Name> = StartInput | ProcessInput<Name>;
 
 export type OperationEffect<Name> =
   | { readonly type: 'do'; readonly operation: Name }

@@ -9,7 +9,7 @@ import { Phases, type Transitions } from '../phases.ts';
 import type { Machine } from '../vmm/machine.ts';
 import type { OperationEffect, OperationInput } from './operations.ts';
 
-export type ReclaimOperation =
+export type RollbackOperation =
   | 'thaw'
   | 'abortJob'
   /** Closes the job's connection and ends its keeper, which makes libvirtd end the job. */
@@ -23,10 +23,10 @@ export type ReclaimOperation =
   | 'restoreSettings'
   | 'forget';
 
-type Input = OperationInput<ReclaimOperation>;
-type Effect = OperationEffect<ReclaimOperation>;
+type Input = OperationInput<RollbackOperation>;
+type Effect = OperationEffect<RollbackOperation>;
 
-const TRANSITIONS: Transitions<ReclaimOperation | 'start'> = {
+const TRANSITIONS: Transitions<RollbackOperation | 'start'> = {
   start: ['thaw'],
   thaw: ['abortJob'],
   abortJob: ['endJob'],
@@ -40,12 +40,12 @@ const TRANSITIONS: Transitions<ReclaimOperation | 'start'> = {
 };
 
 /** libvirtd refuses a call for a moment while it restarts, or while QEMU cleans up. */
-const REFUSALS_MAX = 50;
+const LIBVIRT_REFUSALS_MAX = 50;
 
-export class Reclaim implements Machine<Input, Effect> {
-  readonly #phases = new Phases<ReclaimOperation | 'start'>('a reclaim', TRANSITIONS, 'start');
+export class MigrationRollback implements Machine<Input, Effect> {
+  readonly #phases = new Phases<RollbackOperation | 'start'>('a reclaim', TRANSITIONS, 'start');
   readonly #wasRunning: boolean;
-  #refusals = 0;
+  #refusedCallCount = 0;
 
   /** A VM that did not run before its migration stays paused. */
   constructor(wasRunning: boolean) {
@@ -57,13 +57,14 @@ export class Reclaim implements Machine<Input, Effect> {
     return input.type === 'answer' ? [this.#onOperationDone(input.tag, input.outcome)] : [];
   }
 
-  #onOperationDone(operation: ReclaimOperation, outcome: Outcome<unknown>): Effect {
+  #onOperationDone(operation: RollbackOperation, outcome: Outcome<unknown>): Effect {
     // There may be no job to abort.
     if (operation === 'abortJob') return this.#startOperation('endJob');
     if (!outcome.ok) {
       // A stopped libvirtd is awaited without a limit: nothing else can resume the VM.
-      if (outcome.error.code !== 'ERR_DWCP_CLOSED') this.#refusals += 1;
-      const mayWait = TRANSITIONS[operation].includes('wait') && this.#refusals <= REFUSALS_MAX;
+      if (outcome.error.code !== 'ERR_DWCP_CLOSED') this.#refusedCallCount += 1;
+      const mayWait =
+        TRANSITIONS[operation].includes('wait') && this.#refusedCallCount <= LIBVIRT_REFUSALS_MAX;
       return mayWait
         ? this.#startOperation('wait')
         : { type: 'done', outcome: failed(outcome.error) };
@@ -77,8 +78,9 @@ export class Reclaim implements Machine<Input, Effect> {
       case 'lookForJob':
         return this.#startOperation(outcome.value === true ? 'wait' : 'readState');
       case 'readState': {
-        const isOurs = this.#wasRunning && (outcome.value as DomainState).pausedBy === 'migration';
-        return this.#startOperation(isOurs ? 'resume' : 'restoreSettings');
+        const shouldResume =
+          this.#wasRunning && (outcome.value as DomainState).pausedBy === 'migration';
+        return this.#startOperation(shouldResume ? 'resume' : 'restoreSettings');
       }
       case 'resume':
         return this.#startOperation('restoreSettings');
@@ -89,7 +91,7 @@ export class Reclaim implements Machine<Input, Effect> {
     }
   }
 
-  #startOperation(operation: ReclaimOperation): Effect {
+  #startOperation(operation: RollbackOperation): Effect {
     this.#phases.enter(operation);
     return { type: 'do', operation };
   }

@@ -4,7 +4,7 @@
  */
 import type { RoundReport } from '../../ports/hypervisor.ts';
 import { fieldsOf, numberOf } from '../vmm/answers.ts';
-import { type MigrationInfo, migrationInfo } from '../vmm/status.ts';
+import { type MigrationInfo, parseMigrationInfo } from '../vmm/status.ts';
 
 export type RoundsEffect =
   | { readonly type: 'setReading'; readonly isReading: boolean }
@@ -13,26 +13,26 @@ export type RoundsEffect =
 
 export class DomainRounds {
   /** The latest answer to `query-migrate`. */
-  info: MigrationInfo = migrationInfo({});
+  info: MigrationInfo = parseMigrationInfo({});
   #previousInfo: MigrationInfo = this.info;
   /** QEMU counts its first pass when the migration starts. */
-  #pass = 1;
-  #beganAtPass = 1;
-  #beganUs = 0;
+  #dirtySyncCount = 1;
+  #syncCountAtRoundStart = 1;
+  #roundStartedAtUs = 0;
   #isDraining = false;
 
   begin(nowUs: number): void {
-    this.#beganUs = nowUs;
-    this.#beganAtPass = this.#pass;
+    this.#roundStartedAtUs = nowUs;
+    this.#syncCountAtRoundStart = this.#dirtySyncCount;
   }
 
   /** Stops reading at a round's end, or a slow link's rounds would count pages that only wait. */
   onSample(answer: unknown, isInRound: boolean): readonly RoundsEffect[] {
-    const pass = numberOf(fieldsOf(fieldsOf(answer)['ram'])['dirty-sync-count']);
-    if (pass === null) return [];
-    this.info = migrationInfo(answer);
-    this.#pass = pass;
-    if (!isInRound || this.#isDraining || pass <= this.#beganAtPass) return [];
+    const dirtySyncCount = numberOf(fieldsOf(fieldsOf(answer)['ram'])['dirty-sync-count']);
+    if (dirtySyncCount === null) return [];
+    this.info = parseMigrationInfo(answer);
+    this.#dirtySyncCount = dirtySyncCount;
+    if (!isInRound || this.#isDraining || dirtySyncCount <= this.#syncCountAtRoundStart) return [];
     this.#isDraining = true;
     return [{ type: 'setReading', isReading: false }, { type: 'drain' }];
   }
@@ -45,7 +45,7 @@ export class DomainRounds {
   report(nowUs: number, stopped: boolean): RoundReport {
     const sentPages = Math.max(0, sentPageCount(this.info) - sentPageCount(this.#previousInfo));
     this.#previousInfo = this.info;
-    const elapsedUs = Math.max(1, nowUs - this.#beganUs);
+    const elapsedUs = Math.max(1, nowUs - this.#roundStartedAtUs);
     return { sentPages, remainingBytes: this.info.remainingBytes, elapsedUs, stopped };
   }
 }

@@ -4,10 +4,22 @@ import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { DwcpError, outcomeOf } from '../../util/errors.ts';
 import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
-import { attributeAt, element, find, findAll, formatXml, parseXml, textAt, update } from './xml.ts';
+import {
+  attributeAt,
+  element,
+  find,
+  findAll,
+  formatXml,
+  parseXml,
+  textAt,
+  updateElements,
+} from './xml.ts';
 
-const ROOT_ELEMENTS = { snapshot: 'domainsnapshot', checkpoint: 'domaincheckpoint' } as const;
-const PARTS =
+const ROOT_ELEMENT_BY_KIND = {
+  snapshot: 'domainsnapshot',
+  checkpoint: 'domaincheckpoint',
+} as const;
+const ALLOWED_CHILD_PATTERN =
   /^(?:name|description|state|parent|creationTime|memory|disks|revertDisks|domain|inactiveDomain|cookie)$/;
 /** libvirt makes a file of that name. */
 const SNAPSHOT_NAME_PATTERN = /^[^./][^/]*$/;
@@ -15,18 +27,21 @@ const SNAPSHOT_NAME_PATTERN = /^[^./][^/]*$/;
 /** A checkpoint works without its copy of the domain, which may name discs that are long gone. */
 export function snapshotForDestination(snapshot: Snapshot): Snapshot {
   if (snapshot.kind === 'snapshot') return snapshot;
-  return { ...snapshot, xml: formatXml(update(parseXml(snapshot.xml), 'domain', () => null)) };
+  return {
+    ...snapshot,
+    xml: formatXml(updateElements(parseXml(snapshot.xml), 'domain', () => null)),
+  };
 }
 
 /** A copy has only a disk's present contents. */
 export function checkSnapshotSurvivesCopy(
   { kind, name, xml }: Snapshot,
-  copied: readonly string[],
+  copiedDiskNames: readonly string[],
 ): void {
-  if (kind !== 'snapshot' || copied.length === 0) return;
+  if (kind !== 'snapshot' || copiedDiskNames.length === 0) return;
   for (const { attributes } of findAll(parseXml(xml), 'disks/disk')) {
     const { name: disk = '', snapshot } = attributes;
-    if (snapshot === 'no' || !copied.includes(disk)) continue;
+    if (snapshot === 'no' || !copiedDiskNames.includes(disk)) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
       `disk "${disk}" cannot be copied: its snapshot "${name}" would be lost`,
@@ -43,21 +58,26 @@ export function memoryFileOf({ xml }: Snapshot): string | undefined {
 
 /**
  * Checks a peer's snapshot. Reverting to it starts the domain inside it, and deleting it deletes
- * its files, so `allow` must accept both.
+ * its files, so `checkDomain` must accept both.
  */
 export function validateSnapshot(
   received: unknown,
   id: DomainId,
-  allow: (domain: XmlElement) => void,
+  checkDomain: (domain: XmlElement) => void,
 ): Snapshot {
   const { kind, xml, isCurrent } = fieldsOf(received);
   if ((kind !== 'snapshot' && kind !== 'checkpoint') || typeof xml !== 'string')
     throw invalidSnapshotsError();
   const root = parseXml(xml, `the source's ${kind}`);
-  const title = find(root, 'name');
-  const isPlain =
-    root.name === ROOT_ELEMENTS[kind] && root.children.every(({ name }) => PARTS.test(name));
-  if (!isPlain || title?.children.length !== 0 || !SNAPSHOT_NAME_PATTERN.test(title.text))
+  const nameElement = find(root, 'name');
+  const hasOnlyKnownElements =
+    root.name === ROOT_ELEMENT_BY_KIND[kind] &&
+    root.children.every(({ name }) => ALLOWED_CHILD_PATTERN.test(name));
+  if (
+    !hasOnlyKnownElements ||
+    nameElement?.children.length !== 0 ||
+    !SNAPSHOT_NAME_PATTERN.test(nameElement.text)
+  )
     throw invalidSnapshotsError();
   const domains = [
     ...findAll(root, 'domain'),
@@ -66,16 +86,16 @@ export function validateSnapshot(
   ];
   for (const domain of domains) {
     if (textAt(domain, 'uuid') !== id.uuid) throw invalidSnapshotsError();
-    const allowed = outcomeOf(() => allow({ ...domain, name: 'domain' }));
-    if (allowed.ok) continue;
-    const { code, message, hint } = allowed.error;
+    const checkOutcome = outcomeOf(() => checkDomain({ ...domain, name: 'domain' }));
+    if (checkOutcome.ok) continue;
+    const { code, message, hint } = checkOutcome.error;
     throw new DwcpError(
       code,
-      `in its ${kind} "${title.text}", ${message}`,
+      `in its ${kind} "${nameElement.text}", ${message}`,
       hint === null ? {} : { hint },
     );
   }
-  return { kind, name: title.text, xml: formatXml(root), isCurrent: isCurrent === true };
+  return { kind, name: nameElement.text, xml: formatXml(root), isCurrent: isCurrent === true };
 }
 
 /** A domain whose disks are the overlays and the saved memory of the snapshot. */

@@ -14,7 +14,7 @@ import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
-import { STREAM_LIMIT_MS } from '../vmm/source/prepare.ts';
+import { STREAM_DOWNTIME_LIMIT_MS } from '../vmm/source/prepare.ts';
 import {
   requestFailed,
   requestSucceeded,
@@ -26,8 +26,8 @@ import type { MigrationInfo } from '../vmm/status.ts';
 import { DomainRounds, type RoundsEffect } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
-const WATCH_EVERY_MS = 10;
-const SAMPLE_EVERY_MS = 50;
+const PAUSE_POLL_INTERVAL_MS = 10;
+const PROGRESS_POLL_INTERVAL_MS = 50;
 
 /** A request that a phase waits for is tagged with that phase's name. */
 type Phase =
@@ -43,16 +43,16 @@ type Phase =
   | 'failed'
   | 'closed';
 
-const FINAL_PHASES = ['failed', 'closed'] as const;
+const TERMINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
-  ready: ['checking', ...FINAL_PHASES],
-  checking: ['noting', ...FINAL_PHASES],
-  noting: ['limiting', ...FINAL_PHASES],
-  limiting: ['performing', ...FINAL_PHASES],
-  performing: ['performed', ...FINAL_PHASES],
-  performed: ['freezing', ...FINAL_PHASES],
-  freezing: ['confirming', ...FINAL_PHASES],
-  confirming: ['frozen', ...FINAL_PHASES],
+  ready: ['checking', ...TERMINAL_PHASES],
+  checking: ['noting', ...TERMINAL_PHASES],
+  noting: ['limiting', ...TERMINAL_PHASES],
+  limiting: ['performing', ...TERMINAL_PHASES],
+  performing: ['performed', ...TERMINAL_PHASES],
+  performed: ['freezing', ...TERMINAL_PHASES],
+  freezing: ['confirming', ...TERMINAL_PHASES],
+  confirming: ['frozen', ...TERMINAL_PHASES],
   frozen: ['closed'],
   failed: ['closed'],
   closed: [],
@@ -117,8 +117,11 @@ export class DomainSource {
       case 'timer':
         return this.#onTimer(input.tag);
       case 'drained': {
-        const read = this.#rounds.end();
-        return [...read, ...(this.#pendingRequest === 'round' ? this.#report(input.nowUs) : [])];
+        const resumeEffects = this.#rounds.end();
+        return [
+          ...resumeEffects,
+          ...(this.#pendingRequest === 'round' ? this.#report(input.nowUs) : []),
+        ];
       }
       case 'broke':
       case 'exited':
@@ -142,8 +145,10 @@ export class DomainSource {
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
     if (this.#phases.is('performed')) return this.#report(nowUs);
     if (request === 'round') return this.#hasPaused ? this.#report(nowUs) : [];
-    const lift = this.#hasPaused ? [] : [setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
-    return [...lift, ...this.#throttle.lift()];
+    const liftLimitEffects = this.#hasPaused
+      ? []
+      : [setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
+    return [...liftLimitEffects, ...this.#throttle.lift()];
   }
 
   #onTimer(tag: Tag): Effects {
@@ -167,8 +172,8 @@ export class DomainSource {
       case 'sample': {
         if (!isPerforming) return [];
         const isInRound = this.#pendingRequest === 'round';
-        const drain = outcome.ok ? this.#rounds.onSample(outcome.value, isInRound) : [];
-        return [...drain, { type: 'setTimer', tag, afterMs: SAMPLE_EVERY_MS }];
+        const drainEffects = outcome.ok ? this.#rounds.onSample(outcome.value, isInRound) : [];
+        return [...drainEffects, { type: 'setTimer', tag, afterMs: PROGRESS_POLL_INTERVAL_MS }];
       }
       default:
         if (!this.#phases.is(tag)) return [];
@@ -179,7 +184,8 @@ export class DomainSource {
   /** The session must learn of a pause early, because it then gives a broken link less time. */
   #onWatchReply(state: Outcome<unknown>, nowUs: number): Effects {
     this.#hasPaused = state.ok && (state.value as DomainState).pausedBy === 'migration';
-    if (!this.#hasPaused) return [{ type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS }];
+    if (!this.#hasPaused)
+      return [{ type: 'setTimer', tag: 'watch', afterMs: PAUSE_POLL_INTERVAL_MS }];
     const report = this.#pendingRequest === 'round' ? this.#report(nowUs) : [];
     return [...this.#rounds.end(), ...this.#throttle.lift(), ...report];
   }
@@ -193,14 +199,15 @@ export class DomainSource {
       }
       case 'noting': {
         // A low limit keeps QEMU copying until dwcp, which knows the link, decides to switch over.
-        const limitMs = this.#pendingRequest === 'round' ? STREAM_LIMIT_MS : this.#maxDowntimeMs;
+        const limitMs =
+          this.#pendingRequest === 'round' ? STREAM_DOWNTIME_LIMIT_MS : this.#maxDowntimeMs;
         return this.#enter('limiting', setDowntimeLimit('limiting', limitMs));
       }
       case 'limiting':
         return [
           ...this.#enter('performing', { type: 'perform', tag: 'performing' }),
-          { type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS },
-          { type: 'setTimer', tag: 'sample', afterMs: SAMPLE_EVERY_MS },
+          { type: 'setTimer', tag: 'watch', afterMs: PAUSE_POLL_INTERVAL_MS },
+          { type: 'setTimer', tag: 'sample', afterMs: PROGRESS_POLL_INTERVAL_MS },
         ];
       case 'performing':
         this.#hasPaused = true;

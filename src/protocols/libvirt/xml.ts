@@ -8,26 +8,29 @@ import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const XML_LENGTH_MAX: number = 2 ** 20;
-const DEPTH_MAX = 64;
+const NESTING_DEPTH_MAX = 64;
 
-/** Returns the root element. `what` names the document in the `DwcpError` for bad input. */
-export function parseXml(text: string, what = 'the XML'): XmlElement {
+/** Returns the root element. `documentName` names the document in the `DwcpError` for bad input. */
+export function parseXml(text: string, documentName = 'the XML'): XmlElement {
   const refuse = (why: string): never => {
-    throw new DwcpError('ERR_DWCP_PROTOCOL', `cannot read ${what}: ${why}`);
+    throw new DwcpError('ERR_DWCP_PROTOCOL', `cannot read ${documentName}: ${why}`);
   };
   if (text.length > XML_LENGTH_MAX) refuse(`it has more than ${XML_LENGTH_MAX} characters`);
-  const convert = (parsed: ParsedElement, depth: number): XmlElement => {
-    if (depth > DEPTH_MAX) refuse(`it is nested deeper than ${DEPTH_MAX} levels`);
+  const convertElement = (parsed: ParsedElement, depth: number): XmlElement => {
+    if (depth > NESTING_DEPTH_MAX) refuse(`it is nested deeper than ${NESTING_DEPTH_MAX} levels`);
     const children: XmlElement[] = [];
     const texts = [''];
     for (const node of parsed.children) {
       if (node instanceof XmlText) texts[children.length] += node.text;
-      if (node instanceof ParsedElement) texts[children.push(convert(node, depth + 1))] = '';
+      if (node instanceof ParsedElement) texts[children.push(convertElement(node, depth + 1))] = '';
     }
     const isIndentation = children.length > 0 && texts.every((part) => /^[ \t\r\n]*$/.test(part));
     if (isIndentation) return element(parsed.name, { ...parsed.attributes }, children);
-    const tailed = children.map((one, at) => ({ ...one, tail: texts[at + 1] ?? '' }));
-    return { ...element(parsed.name, { ...parsed.attributes }, tailed), text: texts[0] ?? '' };
+    const childrenWithTails = children.map((one, at) => ({ ...one, tail: texts[at + 1] ?? '' }));
+    return {
+      ...element(parsed.name, { ...parsed.attributes }, childrenWithTails),
+      text: texts[0] ?? '',
+    };
   };
   let document: ReturnType<typeof parse>;
   try {
@@ -37,23 +40,26 @@ export function parseXml(text: string, what = 'the XML'): XmlElement {
     return refuse((error as Error).message.split('\n', 1).join('').slice(0, 200));
   }
   if (document.children.some(({ type }) => type === 'doctype')) refuse('it has a DOCTYPE');
-  return convert(document.root ?? refuse('it is empty'), 1);
+  return convertElement(document.root ?? refuse('it is empty'), 1);
 }
 
 /** Writes the tree as libvirt does: with single quotes, and indented by two spaces. */
 export function formatXml(root: XmlElement): string {
-  return `${format(root, '\n')}\n`;
+  return `${formatElement(root, '\n')}\n`;
 }
 
-function format({ name, attributes, children, text }: XmlElement, newline: string): string {
+function formatElement({ name, attributes, children, text }: XmlElement, newline: string): string {
   const pairs = Object.entries(attributes).map(([key, value]) => ` ${key}='${escapeXml(value)}'`);
-  const start = `<${name}${pairs.join('')}`;
-  if (children.length === 0 && text === '') return `${start}/>`;
+  const openTag = `<${name}${pairs.join('')}`;
+  if (children.length === 0 && text === '') return `${openTag}/>`;
   const content = (part = ''): string => part.replace(/[&<>\r]/g, escapeCharacter);
   const hasText = text !== '' || children.some(({ tail }) => tail);
-  const [inner, last] = hasText || newline === '' ? ['', ''] : [`${newline}  `, newline];
-  const body = children.map((one) => `${inner}${format(one, inner)}${content(one.tail)}`);
-  return `${start}>${content(text)}${body.join('')}${last}</${name}>`;
+  const [childIndent, closingIndent] =
+    hasText || newline === '' ? ['', ''] : [`${newline}  `, newline];
+  const body = children.map(
+    (one) => `${childIndent}${formatElement(one, childIndent)}${content(one.tail)}`,
+  );
+  return `${openTag}>${content(text)}${body.join('')}${closingIndent}</${name}>`;
 }
 
 export function escapeXml(value: string): string {
@@ -86,7 +92,7 @@ export function findAll(root: XmlElement, path: string): XmlElement[] {
     .split('/')
     .reduce(
       (parents, step) =>
-        parents.flatMap(({ children }) => children.filter((one) => matches(one, step))),
+        parents.flatMap(({ children }) => children.filter((one) => matchesPathStep(one, step))),
       [root],
     );
 }
@@ -110,15 +116,15 @@ export function descendants(root: XmlElement): XmlElement[] {
 }
 
 /** Replaces each element at `path` by the result of `change`. Null removes the element. */
-export function update(
+export function updateElements(
   root: XmlElement,
   path: string,
   change: (element: XmlElement) => XmlElement | null,
 ): XmlElement {
   const [step = '', ...rest] = path.split('/');
   const children = root.children.flatMap((one) => {
-    if (!matches(one, step)) return [one];
-    return (rest.length > 0 ? update(one, rest.join('/'), change) : change(one)) ?? [];
+    if (!matchesPathStep(one, step)) return [one];
+    return (rest.length > 0 ? updateElements(one, rest.join('/'), change) : change(one)) ?? [];
   });
   return { ...root, children };
 }
@@ -141,4 +147,5 @@ export function withChild(parent: XmlElement, child: XmlElement): XmlElement {
   return { ...parent, children };
 }
 
-const matches = ({ name }: XmlElement, step: string): boolean => step === '*' || name === step;
+const matchesPathStep = ({ name }: XmlElement, step: string): boolean =>
+  step === '*' || name === step;

@@ -4,9 +4,9 @@
  * A change is undone if goodput falls.
  */
 import { assert } from '../../util/assert.ts';
-import type { ChunkBounds } from './mode-settings.ts';
+import type { ChunkSizeBounds } from './mode-settings.ts';
 
-export interface ChunkInput {
+export interface ChunkTunerSample {
   readonly nowUs: number;
   /** The goodput of an interval in which the network was the bottleneck. */
   readonly bytesPerSec: number;
@@ -14,29 +14,29 @@ export interface ChunkInput {
   readonly streams: number;
 }
 
-const CHUNK_SEND_SECONDS = 0.1;
+const TARGET_CHUNK_SEND_SECONDS = 0.1;
 /** The assumed compression ratio of typical guest memory: page bytes per byte on the wire. */
 const TYPICAL_COMPRESSION_RATIO = 3;
 const MODERATE_LOSS_RATE = 0.01;
 const HIGH_LOSS_RATE = 0.03;
-const SAMPLES = 5;
+const SAMPLES_PER_DECISION = 5;
 /** A new size is undone if goodput falls below this fraction of its previous value. */
-const REVERT_BELOW_RATIO = 0.95;
-const COOL_DOWN_US = 30_000_000;
+const TRIAL_GOODPUT_RATIO_MIN = 0.95;
+const REVERT_COOL_DOWN_US = 30_000_000;
 
-interface Trial {
+interface ChunkSizeTrial {
   readonly previousChunkBytes: number;
   readonly bytesPerSec: number;
 }
 
 export class ChunkTuner {
-  readonly #bounds: ChunkBounds;
+  readonly #bounds: ChunkSizeBounds;
   #chunkBytes: number;
-  #samples: ChunkInput[] = [];
-  #trial: Trial | null = null;
+  #samples: ChunkTunerSample[] = [];
+  #trial: ChunkSizeTrial | null = null;
   #coolDownUntilUs = 0;
 
-  constructor(bounds: ChunkBounds) {
+  constructor(bounds: ChunkSizeBounds) {
     assert(
       bounds.minBytes <= bounds.startBytes && bounds.startBytes <= bounds.maxBytes,
       'the initial chunk size is within its bounds',
@@ -50,27 +50,29 @@ export class ChunkTuner {
   }
 
   /** Returns the new size in bytes, or null for no change. */
-  step(input: ChunkInput): number | null {
-    this.#samples = [...this.#samples, input].slice(-SAMPLES);
-    if (this.#samples.length < SAMPLES) return null;
+  step(input: ChunkTunerSample): number | null {
+    this.#samples = [...this.#samples, input].slice(-SAMPLES_PER_DECISION);
+    if (this.#samples.length < SAMPLES_PER_DECISION) return null;
     const bytesPerSec = median(this.#samples.map((sample) => sample.bytesPerSec));
     const trial = this.#trial;
     this.#trial = null;
-    if (trial !== null && bytesPerSec < trial.bytesPerSec * REVERT_BELOW_RATIO) {
-      this.#coolDownUntilUs = input.nowUs + COOL_DOWN_US;
+    if (trial !== null && bytesPerSec < trial.bytesPerSec * TRIAL_GOODPUT_RATIO_MIN) {
+      this.#coolDownUntilUs = input.nowUs + REVERT_COOL_DOWN_US;
       return this.#set(trial.previousChunkBytes);
     }
     if (input.nowUs < this.#coolDownUntilUs) return null;
-    const wanted = this.#estimateChunkBytes(bytesPerSec, input.streams);
-    if (wanted === this.#chunkBytes) return null;
+    const targetChunkBytes = this.#estimateChunkBytes(bytesPerSec, input.streams);
+    if (targetChunkBytes === this.#chunkBytes) return null;
     this.#trial = { previousChunkBytes: this.#chunkBytes, bytesPerSec };
-    return this.#set(wanted);
+    return this.#set(targetChunkBytes);
   }
 
   #estimateChunkBytes(bytesPerSec: number, streams: number): number {
     const loss = median(this.#samples.map(({ lossShare }) => lossShare ?? 0));
-    const part = loss > HIGH_LOSS_RATE ? 4 : loss > MODERATE_LOSS_RATE ? 2 : 1;
-    const bytes = ((bytesPerSec / streams) * CHUNK_SEND_SECONDS * TYPICAL_COMPRESSION_RATIO) / part;
+    const lossDivisor = loss > HIGH_LOSS_RATE ? 4 : loss > MODERATE_LOSS_RATE ? 2 : 1;
+    const bytes =
+      ((bytesPerSec / streams) * TARGET_CHUNK_SEND_SECONDS * TYPICAL_COMPRESSION_RATIO) /
+      lossDivisor;
     const { minBytes, maxBytes } = this.#bounds;
     return Math.min(maxBytes, Math.max(minBytes, 2 ** Math.floor(Math.log2(Math.max(1, bytes)))));
   }

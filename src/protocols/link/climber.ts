@@ -4,7 +4,7 @@
  */
 import { assert } from '../../util/assert.ts';
 
-export interface ClimberOptions {
+export interface StreamTunerOptions {
   readonly streamsMin: number;
   readonly streamsMax: number;
   /** The pause before the next trial, after added streams did not help. */
@@ -17,7 +17,7 @@ export interface LaneSample {
   readonly ackedBytes: number;
 }
 
-export interface ClimberInput {
+export interface StreamTunerInput {
   readonly nowUs: number;
   readonly elapsedUs: number;
   /** One sample per bulk stream of the link, oldest stream first. */
@@ -26,7 +26,7 @@ export interface ClimberInput {
   readonly saturated: boolean;
 }
 
-export type ClimberEffect =
+export type StreamTunerEffect =
   | { readonly type: 'addLane'; readonly reason: string }
   | { readonly type: 'dropLane'; readonly lane: number; readonly reason: string };
 
@@ -35,24 +35,24 @@ const GOODPUT_GAIN_MIN = 1.05;
 /** A stream is dropped if the link's fastest stream is more than this many times faster. */
 const SLOW_STREAM_FACTOR = 4;
 /** Decisions use the median of three samples, so that one hiccup changes nothing. */
-const SAMPLES = 3;
+const SAMPLES_PER_DECISION = 3;
 
-export class StreamClimber {
-  readonly #options: ClimberOptions;
-  readonly #lanes = new Map<number, number[]>();
-  #samples: number[] = [];
+export class StreamCountTuner {
+  readonly #options: StreamTunerOptions;
+  readonly #recentRatesByLane = new Map<number, number[]>();
+  #goodputSamples: number[] = [];
   /** The goodput before the latest streams were added on trial, or null if no trial is running. */
   #goodputBeforeTrial: number | null = null;
-  #onTrial = 0;
+  #trialStreamCount = 0;
   #coolDownUntilUs = 0;
 
-  constructor(options: ClimberOptions) {
+  constructor(options: StreamTunerOptions) {
     assert(options.streamsMin >= 1, 'at least one stream');
     assert(options.streamsMax >= options.streamsMin, 'streamsMax is not below streamsMin');
     this.#options = options;
   }
 
-  step(input: ClimberInput): readonly ClimberEffect[] {
+  step(input: StreamTunerInput): readonly StreamTunerEffect[] {
     const { lanes } = input;
     if (lanes.length < this.#options.streamsMin) {
       this.#clearSamples();
@@ -60,26 +60,29 @@ export class StreamClimber {
     }
     if (!input.saturated || input.elapsedUs <= 0) return [];
     this.#record(input);
-    if (this.#samples.length < SAMPLES) return [];
-    const goodput = median(this.#samples);
-    const slow = this.#slowLane();
-    if (slow !== null && lanes.length > this.#options.streamsMin) {
+    if (this.#goodputSamples.length < SAMPLES_PER_DECISION) return [];
+    const goodput = median(this.#goodputSamples);
+    const dropSlowLane = this.#slowLane();
+    if (dropSlowLane !== null && lanes.length > this.#options.streamsMin) {
       this.#startCoolDown(input);
-      return [slow];
+      return [dropSlowLane];
     }
     return this.#adjustStreamCount(input, goodput);
   }
 
-  #adjustStreamCount(input: ClimberInput, goodput: number): readonly ClimberEffect[] {
+  #adjustStreamCount(input: StreamTunerInput, goodput: number): readonly StreamTunerEffect[] {
     const before = this.#goodputBeforeTrial;
     this.#goodputBeforeTrial = null;
     if (before !== null && goodput <= before * GOODPUT_GAIN_MIN) {
       this.#startCoolDown(input);
-      const spare = Math.min(this.#onTrial, input.lanes.length - this.#options.streamsMin);
-      if (spare <= 0) return [];
-      const reason = `${describeLastStreams(this.#onTrial)} changed goodput by ${formatPercentChange(before, goodput)}`;
-      const newest = input.lanes.slice(-spare).reverse();
-      return newest.map(({ lane }) => ({ type: 'dropLane', lane, reason }));
+      const dropCount = Math.min(
+        this.#trialStreamCount,
+        input.lanes.length - this.#options.streamsMin,
+      );
+      if (dropCount <= 0) return [];
+      const reason = `${describeLastStreams(this.#trialStreamCount)} changed goodput by ${formatPercentChange(before, goodput)}`;
+      const newestLanes = input.lanes.slice(-dropCount).reverse();
+      return newestLanes.map(({ lane }) => ({ type: 'dropLane', lane, reason }));
     }
     if (input.nowUs < this.#coolDownUntilUs || input.lanes.length >= this.#options.streamsMax) {
       return [];
@@ -89,48 +92,54 @@ export class StreamClimber {
     const { length } = input.lanes;
     // Add a quarter more streams, and at least one. With many streams, the gain from a single extra
     // one would be too small to measure.
-    const count = Math.min(Math.max(1, length >> 2), this.#options.streamsMax - length);
+    const addCount = Math.min(Math.max(1, length >> 2), this.#options.streamsMax - length);
     const reason =
       before === null
-        ? `trying ${length + count} streams`
-        : `${describeLastStreams(this.#onTrial)} changed goodput by ${formatPercentChange(before, goodput)}`;
-    this.#onTrial = count;
-    return Array.from({ length: count }, () => ({ type: 'addLane', reason }));
+        ? `trying ${length + addCount} streams`
+        : `${describeLastStreams(this.#trialStreamCount)} changed goodput by ${formatPercentChange(before, goodput)}`;
+    this.#trialStreamCount = addCount;
+    return Array.from({ length: addCount }, () => ({ type: 'addLane', reason }));
   }
 
-  #record(input: ClimberInput): void {
+  #record(input: StreamTunerInput): void {
     const total = input.lanes.reduce((sum, lane) => sum + lane.ackedBytes, 0);
-    this.#samples = [...this.#samples, total / input.elapsedUs].slice(-SAMPLES);
-    const present = new Set(input.lanes.map(({ lane }) => lane));
-    for (const lane of this.#lanes.keys()) if (!present.has(lane)) this.#lanes.delete(lane);
+    this.#goodputSamples = [...this.#goodputSamples, total / input.elapsedUs].slice(
+      -SAMPLES_PER_DECISION,
+    );
+    const currentLanes = new Set(input.lanes.map(({ lane }) => lane));
+    for (const lane of this.#recentRatesByLane.keys())
+      if (!currentLanes.has(lane)) this.#recentRatesByLane.delete(lane);
     for (const { lane, ackedBytes } of input.lanes) {
-      const rates = this.#lanes.get(lane) ?? [];
-      this.#lanes.set(lane, [...rates, ackedBytes / input.elapsedUs].slice(-SAMPLES));
+      const rates = this.#recentRatesByLane.get(lane) ?? [];
+      this.#recentRatesByLane.set(
+        lane,
+        [...rates, ackedBytes / input.elapsedUs].slice(-SAMPLES_PER_DECISION),
+      );
     }
   }
 
-  #slowLane(): (ClimberEffect & { type: 'dropLane' }) | null {
-    const rates = [...this.#lanes]
-      .filter(([, samples]) => samples.length === SAMPLES)
+  #slowLane(): (StreamTunerEffect & { type: 'dropLane' }) | null {
+    const rates = [...this.#recentRatesByLane]
+      .filter(([, samples]) => samples.length === SAMPLES_PER_DECISION)
       .map(([lane, samples]) => ({ lane, rate: median(samples) }))
       .sort((a, b) => a.rate - b.rate);
     const [worst, best] = [rates[0], rates[rates.length - 1]];
     if (worst === undefined || best === undefined || worst.rate * SLOW_STREAM_FACTOR >= best.rate) {
       return null;
     }
-    const part = `${Math.round((worst.rate / best.rate) * 100)} % of the best`;
-    return { type: 'dropLane', lane: worst.lane, reason: `stream ${worst.lane} has ${part}` };
+    const shareText = `${Math.round((worst.rate / best.rate) * 100)} % of the best`;
+    return { type: 'dropLane', lane: worst.lane, reason: `stream ${worst.lane} has ${shareText}` };
   }
 
-  #startCoolDown(input: ClimberInput): void {
+  #startCoolDown(input: StreamTunerInput): void {
     this.#clearSamples();
     this.#coolDownUntilUs = input.nowUs + this.#options.coolDownUs;
   }
 
   /** Discards the goodput samples, because they no longer apply once the stream count changes. */
   #clearSamples(): void {
-    this.#samples = [];
-    this.#lanes.clear();
+    this.#goodputSamples = [];
+    this.#recentRatesByLane.clear();
     this.#goodputBeforeTrial = null;
   }
 }
@@ -140,8 +149,8 @@ function median(values: readonly number[]): number {
   return sorted[Math.floor(sorted.length / 2)] ?? 0;
 }
 
-function describeLastStreams(count: number): string {
-  return count === 1 ? 'the last stream' : `the last ${count} streams`;
+function describeLastStreams(addCount: number): string {
+  return addCount === 1 ? 'the last stream' : `the last ${addCount} streams`;
 }
 
 function formatPercentChange(before: number, after: number): string {

@@ -7,59 +7,62 @@ import type { LinkMode } from '../../ports/link-mode.ts';
 import type { CodecPolicy, EncodingReason } from '../../ports/transport.ts';
 
 /** Both are in bytes per second, and 0 is unlimited. */
-export interface LinkLimit {
+export interface LinkBandwidthLimit {
   readonly bytesPerSec: number;
   /**
    * The same without the CPU limit, which encoding would only lower further. Absent on a relay's
    * link, which carries no pages.
    */
-  readonly operatorsBytesPerSec?: number;
+  readonly configuredBytesPerSec?: number;
 }
 
 export interface EncodingFacts {
   readonly mode: LinkMode;
   /** This host's operator chose the link's mode. */
-  readonly isPinned: boolean;
+  readonly isModePinned: boolean;
   /** Null while unknown. */
   readonly networkBytesPerSec: number | null;
   /** 0 is unlimited. */
   readonly limitBytesPerSec: number;
   /** A migration that does not converge has asked for encoding. */
-  readonly isForced: boolean;
+  readonly isEncodingForced: boolean;
 }
 
 /** About what one core encodes. A wire that carries more gains little, and loses zero-copy. */
-const ENCODE_BYTES_PER_SEC = 400e6;
+const ENCODER_BYTES_PER_SEC = 400e6;
 
-export function isSlow(bytesPerSec: number): boolean {
-  return bytesPerSec < ENCODE_BYTES_PER_SEC;
+export function isSlowerThanEncoder(bytesPerSec: number): boolean {
+  return bytesPerSec < ENCODER_BYTES_PER_SEC;
 }
 
 export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
   const reason = reasonToEncode(facts);
   if (reason === null) return { kind: 'raw' };
-  const wire = Math.min(facts.networkBytesPerSec ?? Infinity, facts.limitBytesPerSec || Infinity);
-  return { kind: 'adaptive', reason, ...(wire < Infinity && { wireBytesPerSec: wire }) };
+  const wireRate = Math.min(
+    facts.networkBytesPerSec ?? Infinity,
+    facts.limitBytesPerSec || Infinity,
+  );
+  return { kind: 'adaptive', reason, ...(wireRate < Infinity && { wireBytesPerSec: wireRate }) };
 }
 
 /**
  * Whether a probe of the network could change the choice. A longer path is not probed, because TCP
  * needs too long to find its rate.
  */
-export function isWorthProbing({ mode, isPinned, limitBytesPerSec }: EncodingFacts): boolean {
-  return mode === 'datacenter' && !isPinned && !isLow(limitBytesPerSec);
+export function isWorthProbing({ mode, isModePinned, limitBytesPerSec }: EncodingFacts): boolean {
+  return mode === 'datacenter' && !isModePinned && !isLimitBelowEncoderRate(limitBytesPerSec);
 }
 
 function reasonToEncode(facts: EncodingFacts): EncodingReason | null {
   const { mode, networkBytesPerSec: network } = facts;
-  if (facts.isForced) return 'convergence';
+  if (facts.isEncodingForced) return 'convergence';
   if (mode === 'internet') return 'mode';
-  if (mode === 'datacenter' && facts.isPinned) return null;
+  if (mode === 'datacenter' && facts.isModePinned) return null;
   if (network === null && mode === 'hybrid') return 'mode';
-  if (network !== null && isSlow(network)) return 'network';
-  return isLow(facts.limitBytesPerSec) ? 'limit' : null;
+  if (network !== null && isSlowerThanEncoder(network)) return 'network';
+  return isLimitBelowEncoderRate(facts.limitBytesPerSec) ? 'limit' : null;
 }
 
-function isLow(limitBytesPerSec: number): boolean {
-  return limitBytesPerSec > 0 && isSlow(limitBytesPerSec);
+function isLimitBelowEncoderRate(limitBytesPerSec: number): boolean {
+  return limitBytesPerSec > 0 && isSlowerThanEncoder(limitBytesPerSec);
 }

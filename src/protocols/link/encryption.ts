@@ -28,9 +28,9 @@ export function agreedKeyBits(
   localFeatures: readonly string[],
   peerFeatures: readonly string[],
 ): 128 | 256 | null {
-  const either = new Set([...localFeatures, ...peerFeatures]);
-  if (either.has(KEYS_256_FEATURE)) return 256;
-  return either.has(ENCRYPTION_FEATURE) ? 128 : null;
+  const combinedFeatures = new Set([...localFeatures, ...peerFeatures]);
+  if (combinedFeatures.has(KEYS_256_FEATURE)) return 256;
+  return combinedFeatures.has(ENCRYPTION_FEATURE) ? 128 : null;
 }
 
 export function cipherName(keyBits: number): EncryptionPolicy {

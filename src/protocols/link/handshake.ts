@@ -5,8 +5,8 @@ import { agreedKeyBits } from './encryption.ts';
 import { type EncryptionParameters, KEY_RANDOM_BYTES } from './link-keys.ts';
 
 /** The protocol versions that this build supports. */
-const VERSION_MIN = 1;
-const VERSION_MAX = 1;
+const PROTOCOL_VERSION_MIN = 1;
+const PROTOCOL_VERSION_MAX = 1;
 const INCOMPATIBLE_HINT = { hint: 'Check that both hosts run a compatible release of dwcp.' };
 
 export interface HandshakeOptions {
@@ -32,7 +32,7 @@ export interface HandshakeOptions {
    * Checks the peer's statement of which cluster it is in, and returns a reason to reject the peer,
    * or null. Called after all other checks pass.
    */
-  readonly objectionTo?: (introduction: Uint8Array) => DwcpError | null;
+  readonly checkIntroduction?: (introduction: Uint8Array) => DwcpError | null;
 }
 
 export type HandshakeInput =
@@ -53,7 +53,7 @@ export interface LinkAgreement {
   readonly peerIncarnation: Uint8Array;
   readonly peerRestarted: boolean;
   /** The peer's address for bulk streams. */
-  readonly peerBulk: HostPort;
+  readonly peerBulkAddress: HostPort;
   /** Null if neither side wants its frames encrypted. */
   readonly encryption: EncryptionParameters | null;
 }
@@ -64,7 +64,7 @@ export interface LinkAgreement {
  */
 export class LinkHandshake {
   readonly #options: HandshakeOptions;
-  #isDecided = false;
+  #isFinished = false;
 
   constructor(options: HandshakeOptions) {
     this.#options = options;
@@ -75,7 +75,7 @@ export class LinkHandshake {
       case 'start':
         return [{ type: 'send', envelope: { from: 'link', to: 'link', linkHello: this.#hello() } }];
       case 'refused':
-        this.#isDecided = true;
+        this.#isFinished = true;
         return [{ type: 'refused', error: refusalError(this.#options.peer, input.refusal) }];
       case 'hello':
         return this.#onHello(input.hello);
@@ -86,8 +86,8 @@ export class LinkHandshake {
     const { nodeId, incarnation, features, requiredFeatures, bulkListen, keyRandom } =
       this.#options;
     return {
-      versionMax: VERSION_MAX,
-      versionMin: VERSION_MIN,
+      versionMax: PROTOCOL_VERSION_MAX,
+      versionMin: PROTOCOL_VERSION_MIN,
       node: nodeId,
       incarnation,
       requiredFeatures: [...requiredFeatures],
@@ -100,24 +100,25 @@ export class LinkHandshake {
   }
 
   #onHello(hello: dwcp.ILinkHello): readonly HandshakeEffect[] {
-    const error = this.#isDecided
+    const error = this.#isFinished
       ? duplicateHelloError(this.#options.peer)
       : this.#validateHello(hello);
-    this.#isDecided = true;
+    this.#isFinished = true;
     if (error !== null) return refusalEffects(error);
     const peerIncarnation = Uint8Array.from(hello.incarnation ?? []);
-    const last = this.#options.lastPeerIncarnation;
+    const lastIncarnation = this.#options.lastPeerIncarnation;
     const known = new Set(this.#options.features);
-    const offered = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
+    const peerFeatures = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
     return [
       {
         type: 'established',
         agreement: {
-          version: Math.min(VERSION_MAX, hello.versionMax ?? 0),
-          features: offered.filter((feature) => known.has(feature)),
+          version: Math.min(PROTOCOL_VERSION_MAX, hello.versionMax ?? 0),
+          features: peerFeatures.filter((feature) => known.has(feature)),
           peerIncarnation,
-          peerRestarted: last !== null && !equalBytes(last, peerIncarnation),
-          peerBulk: { host: hello.bulkHost ?? '', port: hello.bulkPort ?? 0 },
+          peerRestarted:
+            lastIncarnation !== null && !equalBytesConstantTime(lastIncarnation, peerIncarnation),
+          peerBulkAddress: { host: hello.bulkHost ?? '', port: hello.bulkPort ?? 0 },
           encryption: this.#negotiateEncryption(hello),
         },
       },
@@ -134,10 +135,10 @@ export class LinkHandshake {
   #validateHello(hello: dwcp.ILinkHello): DwcpError | null {
     const { peer, features, requiredFeatures } = this.#options;
     const [min, max] = [hello.versionMin ?? 0, hello.versionMax ?? 0];
-    if (min > VERSION_MAX || max < VERSION_MIN) {
+    if (min > PROTOCOL_VERSION_MAX || max < PROTOCOL_VERSION_MIN) {
       return new DwcpError(
         'ERR_DWCP_VERSION',
-        `${peer} supports protocol versions ${min} to ${max}, but this host supports ${VERSION_MIN} to ${VERSION_MAX}`,
+        `${peer} supports protocol versions ${min} to ${max}, but this host supports ${PROTOCOL_VERSION_MIN} to ${PROTOCOL_VERSION_MAX}`,
         { hint: 'Upgrade dwcp on the older of the two hosts.' },
       );
     }
@@ -148,22 +149,24 @@ export class LinkHandshake {
         { hint: 'Give the peer a certificate that was issued for its own name.' },
       );
     }
-    const unknown = (hello.requiredFeatures ?? []).find((feature) => !features.includes(feature));
-    if (unknown !== undefined) {
+    const unknownFeature = (hello.requiredFeatures ?? []).find(
+      (feature) => !features.includes(feature),
+    );
+    if (unknownFeature !== undefined) {
       return new DwcpError(
         'ERR_DWCP_FEATURE',
-        `${peer} requires the feature "${unknown}" for connections between agents, and this host does not offer it`,
+        `${peer} requires the feature "${unknownFeature}" for connections between agents, and this host does not offer it`,
         {
           hint: 'Upgrade dwcp on this host, or turn the feature off on the peer.',
         },
       );
     }
-    const offered = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
-    const missing = requiredFeatures.find((feature) => !offered.includes(feature));
-    if (missing !== undefined) {
+    const peerFeatures = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
+    const missingFeature = requiredFeatures.find((feature) => !peerFeatures.includes(feature));
+    if (missingFeature !== undefined) {
       return new DwcpError(
         'ERR_DWCP_FEATURE',
-        `${peer} lacks the feature "${missing}", which this host requires for connections between agents`,
+        `${peer} lacks the feature "${missingFeature}", which this host requires for connections between agents`,
         {
           hint: 'Upgrade dwcp on the peer, or turn the feature off on this host.',
         },
@@ -176,8 +179,8 @@ export class LinkHandshake {
         INCOMPATIBLE_HINT,
       );
     }
-    const random = this.#negotiateEncryption(hello)?.peerRandom;
-    if (random !== undefined && random.length !== KEY_RANDOM_BYTES) {
+    const peerRandom = this.#negotiateEncryption(hello)?.peerRandom;
+    if (peerRandom !== undefined && peerRandom.length !== KEY_RANDOM_BYTES) {
       const expectedText = `${KEY_RANDOM_BYTES} random bytes`;
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
@@ -185,7 +188,7 @@ export class LinkHandshake {
         INCOMPATIBLE_HINT,
       );
     }
-    return this.#options.objectionTo?.(hello.introduction ?? new Uint8Array()) ?? null;
+    return this.#options.checkIntroduction?.(hello.introduction ?? new Uint8Array()) ?? null;
   }
 }
 
@@ -219,7 +222,7 @@ function refusalError(peer: string, refused: dwcp.ILinkRefused): DwcpError {
 }
 
 /** Compares in constant time. */
-export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
+export function equalBytesConstantTime(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== b.length) return false;
   let difference = 0;
   for (let index = 0; index < a.length; index += 1) {

@@ -20,7 +20,7 @@ export interface LinkSecrets {
   readonly receiveSecret: Uint8Array;
 }
 
-export interface KeyInput {
+export interface KeyDerivationInput {
   readonly hmac: Hmac;
   /** The control channel's exporter secret, which only the two ends know. */
   readonly secret: Uint8Array;
@@ -29,23 +29,32 @@ export interface KeyInput {
   readonly peer: string;
 }
 
-export function linkSecrets({ hmac, secret, encryption, nodeId, peer }: KeyInput): LinkSecrets {
+export function deriveLinkSecrets({
+  hmac,
+  secret,
+  encryption,
+  nodeId,
+  peer,
+}: KeyDerivationInput): LinkSecrets {
   const { ownRandom, peerRandom, keyBits } = encryption;
   // Both sides put the lower id first, so that they derive the same salt.
-  const isFirst = nodeId < peer;
-  const salt = isFirst ? concatBytes(ownRandom, peerRandom) : concatBytes(peerRandom, ownRandom);
-  const extracted = hmac(salt, secret);
-  const secretFrom = (from: string, to: string): Uint8Array => {
+  const hasLowerId = nodeId < peer;
+  const salt = hasLowerId ? concatBytes(ownRandom, peerRandom) : concatBytes(peerRandom, ownRandom);
+  const pseudorandomKey = hmac(salt, secret);
+  const deriveSecret = (from: string, to: string): Uint8Array => {
     const info = encodeAscii(`dwcp bulk v1 aes-${keyBits}-gcm ${from} to ${to}`);
     // The first block of HKDF-Expand is all that is needed.
-    return hmac(extracted, concatBytes(info, Uint8Array.of(1))).slice(0, SECRET_BYTES);
+    return hmac(pseudorandomKey, concatBytes(info, Uint8Array.of(1))).slice(0, SECRET_BYTES);
   };
-  const secrets = { sendSecret: secretFrom(nodeId, peer), receiveSecret: secretFrom(peer, nodeId) };
-  extracted.fill(0);
+  const secrets = {
+    sendSecret: deriveSecret(nodeId, peer),
+    receiveSecret: deriveSecret(peer, nodeId),
+  };
+  pseudorandomKey.fill(0);
   return secrets;
 }
 
-export function wipe({ sendSecret, receiveSecret }: LinkSecrets): void {
+export function wipeSecrets({ sendSecret, receiveSecret }: LinkSecrets): void {
   sendSecret.fill(0);
   receiveSecret.fill(0);
 }

@@ -5,7 +5,7 @@
  */
 import type { LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
-import type { Bounds, PathSample } from './mode-path.ts';
+import type { MeasurementBounds, PathSample } from './mode-path.ts';
 
 export interface ModeThresholds {
   /** A fast link with a round-trip time below this is classified as a `datacenter` link. */
@@ -21,7 +21,7 @@ export interface ModeThresholds {
   readonly samples: number;
 }
 
-export const MODE_THRESHOLDS: ModeThresholds = {
+export const DEFAULT_MODE_THRESHOLDS: ModeThresholds = {
   nearUs: 10_000,
   farUs: 50_000,
   wideBytesPerSec: 125_000_000,
@@ -32,13 +32,13 @@ export const MODE_THRESHOLDS: ModeThresholds = {
 
 /** The medians of a link's recent measurements. */
 export interface PathEstimate {
-  readonly rttUs: Bounds;
-  readonly bytesPerSec: Bounds;
+  readonly rttUs: MeasurementBounds;
+  readonly bytesPerSec: MeasurementBounds;
   readonly lossShare: number | null;
   readonly jitterUs: number | null;
 }
 
-export interface Verdict {
+export interface ModeVerdict {
   readonly mode: LinkMode;
   readonly confidence: number;
   /** When the latest unbroken run of samples that suggest this mode began. */
@@ -47,60 +47,69 @@ export interface Verdict {
 }
 
 /** Samples expire, because an idle link produces few and its window could otherwise be very old. */
-const AGE_MAX_US = 30_000_000;
+const SAMPLE_AGE_MAX_US = 30_000_000;
 
 export class ModeClassifier {
   readonly #thresholds: ModeThresholds;
-  #window: PathSample[] = [];
+  #recentSamples: PathSample[] = [];
 
-  constructor(thresholds: ModeThresholds = MODE_THRESHOLDS) {
+  constructor(thresholds: ModeThresholds = DEFAULT_MODE_THRESHOLDS) {
     assert(thresholds.nearUs <= thresholds.farUs, 'nearUs is at most farUs');
     assert(thresholds.samples >= 1, 'a window has samples');
     this.#thresholds = thresholds;
   }
 
   add(sample: PathSample): void {
-    const isKnown = [sample.rttUs, sample.bytesPerSec].some(
-      ({ least, most }) => least !== null || most !== null,
+    const hasMeasurement = [sample.rttUs, sample.bytesPerSec].some(
+      ({ lowerBound, upperBound }) => lowerBound !== null || upperBound !== null,
     );
-    if (!isKnown) return;
-    const freshUs = sample.atUs - AGE_MAX_US;
-    this.#window = [...this.#window.filter(({ atUs }) => atUs >= freshUs), sample];
-    this.#window = this.#window.slice(-this.#thresholds.samples);
+    if (!hasMeasurement) return;
+    const oldestValidUs = sample.atUs - SAMPLE_AGE_MAX_US;
+    this.#recentSamples = [
+      ...this.#recentSamples.filter(({ atUs }) => atUs >= oldestValidUs),
+      sample,
+    ];
+    this.#recentSamples = this.#recentSamples.slice(-this.#thresholds.samples);
   }
 
   forget(): void {
-    this.#window = [];
+    this.#recentSamples = [];
   }
 
   estimate(): PathEstimate {
-    const of = (pick: (sample: PathSample) => number | null): number | null =>
-      median(this.#window.map(pick).filter((value) => value !== null));
+    const medianOf = (pick: (sample: PathSample) => number | null): number | null =>
+      median(this.#recentSamples.map(pick).filter((value) => value !== null));
     return {
-      rttUs: { least: of(({ rttUs }) => rttUs.least), most: of(({ rttUs }) => rttUs.most) },
-      bytesPerSec: {
-        least: of(({ bytesPerSec }) => bytesPerSec.least),
-        most: of(({ bytesPerSec }) => bytesPerSec.most),
+      rttUs: {
+        lowerBound: medianOf(({ rttUs }) => rttUs.lowerBound),
+        upperBound: medianOf(({ rttUs }) => rttUs.upperBound),
       },
-      lossShare: of(({ lossShare }) => lossShare),
-      jitterUs: of(({ jitterUs }) => jitterUs),
+      bytesPerSec: {
+        lowerBound: medianOf(({ bytesPerSec }) => bytesPerSec.lowerBound),
+        upperBound: medianOf(({ bytesPerSec }) => bytesPerSec.upperBound),
+      },
+      lossShare: medianOf(({ lossShare }) => lossShare),
+      jitterUs: medianOf(({ jitterUs }) => jitterUs),
     };
   }
 
   /** Returns null while the samples are too few or disagree. */
-  verdict(current: LinkMode): Verdict | null {
-    if (this.#window.length < this.#thresholds.samples) return null;
+  verdict(current: LinkMode): ModeVerdict | null {
+    if (this.#recentSamples.length < this.#thresholds.samples) return null;
     const estimate = this.estimate();
-    const mode = classify(estimate, current, this.#thresholds);
+    const mode = classifyPath(estimate, current, this.#thresholds);
     if (mode === null) return null;
-    const votes = this.#window.map((sample) => classify(sample, current, this.#thresholds));
-    const counted = votes.filter((vote) => vote !== null);
-    const confidence = counted.filter((vote) => vote === mode).length / (counted.length || 1);
+    const votes = this.#recentSamples.map((sample) =>
+      classifyPath(sample, current, this.#thresholds),
+    );
+    const conclusiveVotes = votes.filter((vote) => vote !== null);
+    const confidence =
+      conclusiveVotes.filter((vote) => vote === mode).length / (conclusiveVotes.length || 1);
     if (confidence < this.#thresholds.confidence) return null;
-    let first = votes.length - 1;
-    while (first > 0 && votes[first - 1] === mode) first -= 1;
-    const sinceUs = this.#window[first]?.atUs ?? 0;
-    return { mode, confidence, sinceUs, reason: describe(estimate) };
+    let runStart = votes.length - 1;
+    while (runStart > 0 && votes[runStart - 1] === mode) runStart -= 1;
+    const sinceUs = this.#recentSamples[runStart]?.atUs ?? 0;
+    return { mode, confidence, sinceUs, reason: describeEstimate(estimate) };
   }
 }
 
@@ -108,22 +117,24 @@ export class ModeClassifier {
  * The link mode that the measured round-trip time and bandwidth call for. Returns null if the
  * measurements are too imprecise to rule out the `current` mode or to confirm one.
  */
-export function classify(
+export function classifyPath(
   { rttUs, bytesPerSec }: Pick<PathEstimate, 'rttUs' | 'bytesPerSec'>,
   current: LinkMode,
   thresholds: ModeThresholds,
 ): LinkMode | null {
   const { nearUs, farUs, wideBytesPerSec } = withHysteresis(current, thresholds);
-  const isFar = rttUs.least !== null && rttUs.least > farUs;
-  const isNarrow = bytesPerSec.most !== null && bytesPerSec.most < wideBytesPerSec;
-  if (isFar || isNarrow) return 'internet';
-  const isNear = rttUs.most !== null && rttUs.most < nearUs;
-  const isWide = bytesPerSec.least !== null && bytesPerSec.least >= wideBytesPerSec;
-  if (isNear) return isWide ? 'datacenter' : null;
-  const isNotNear = rttUs.least !== null && rttUs.least >= nearUs;
-  const isNotFar = rttUs.most !== null && rttUs.most <= farUs;
+  const isFar = rttUs.lowerBound !== null && rttUs.lowerBound > farUs;
+  const isLowBandwidth =
+    bytesPerSec.upperBound !== null && bytesPerSec.upperBound < wideBytesPerSec;
+  if (isFar || isLowBandwidth) return 'internet';
+  const isNear = rttUs.upperBound !== null && rttUs.upperBound < nearUs;
+  const isHighBandwidth =
+    bytesPerSec.lowerBound !== null && bytesPerSec.lowerBound >= wideBytesPerSec;
+  if (isNear) return isHighBandwidth ? 'datacenter' : null;
+  const isNotNear = rttUs.lowerBound !== null && rttUs.lowerBound >= nearUs;
+  const isNotFar = rttUs.upperBound !== null && rttUs.upperBound <= farUs;
   if (!isNotNear) return null;
-  if (isNotFar && isWide) return 'hybrid';
+  if (isNotFar && isHighBandwidth) return 'hybrid';
   // The round-trip time rules out `datacenter`, but fits both other modes.
   return current === 'datacenter' ? 'hybrid' : null;
 }
@@ -131,27 +142,32 @@ export function classify(
 /** The thresholds with hysteresis applied in favour of the current mode. */
 function withHysteresis(current: LinkMode, thresholds: ModeThresholds): ModeThresholds {
   const { nearUs, farUs, wideBytesPerSec, hysteresis } = thresholds;
-  const [more, less] = [1 + hysteresis, 1 - hysteresis];
+  const [raiseFactor, lowerFactor] = [1 + hysteresis, 1 - hysteresis];
   return {
     ...thresholds,
-    nearUs: nearUs * (current === 'datacenter' ? more : less),
-    farUs: farUs * (current === 'internet' ? less : more),
-    wideBytesPerSec: wideBytesPerSec * (current === 'internet' ? more : less),
+    nearUs: nearUs * (current === 'datacenter' ? raiseFactor : lowerFactor),
+    farUs: farUs * (current === 'internet' ? lowerFactor : raiseFactor),
+    wideBytesPerSec: wideBytesPerSec * (current === 'internet' ? raiseFactor : lowerFactor),
   };
 }
 
-function describe({ rttUs, bytesPerSec }: PathEstimate): string {
+function describeEstimate({ rttUs, bytesPerSec }: PathEstimate): string {
   const ms = (us: number): string => `${(us / 1000).toFixed(1)} ms`;
   const rate = (value: number): string => `${((value * 8) / 1e6).toFixed(0)} Mbit/s`;
   return `round trip ${formatBounds(rttUs, ms)}, rate ${formatBounds(bytesPerSec, rate)}`;
 }
 
-function formatBounds({ least, most }: Bounds, show: (value: number) => string): string {
-  if (least !== null && most !== null) {
-    return show(least) === show(most) ? show(least) : `${show(least)} to ${show(most)}`;
+function formatBounds(
+  { lowerBound, upperBound }: MeasurementBounds,
+  format: (value: number) => string,
+): string {
+  if (lowerBound !== null && upperBound !== null) {
+    return format(lowerBound) === format(upperBound)
+      ? format(lowerBound)
+      : `${format(lowerBound)} to ${format(upperBound)}`;
   }
-  if (least !== null) return `at least ${show(least)}`;
-  return most === null ? 'unknown' : `at most ${show(most)}`;
+  if (lowerBound !== null) return `at least ${format(lowerBound)}`;
+  return upperBound === null ? 'unknown' : `at most ${format(upperBound)}`;
 }
 
 function median(values: readonly number[]): number | null {

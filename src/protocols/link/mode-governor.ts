@@ -1,11 +1,11 @@
 /** Decides when a link changes mode: at once for an operator, otherwise rate-limited. */
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
-import type { Verdict } from './mode-classifier.ts';
+import type { ModeVerdict } from './mode-classifier.ts';
 
 export type ModePolicy = 'auto' | LinkMode;
 
-export interface ModeLimits {
+export interface ModeChangeLimits {
   /** The shortest time between a change and the next automatic change. */
   readonly minStayMs: number;
   /**
@@ -17,7 +17,11 @@ export interface ModeLimits {
   readonly maxPerMinute: number;
 }
 
-export const MODE_LIMITS: ModeLimits = { minStayMs: 60_000, coolDownMs: 30_000, maxPerMinute: 2 };
+export const DEFAULT_MODE_CHANGE_LIMITS: ModeChangeLimits = {
+  minStayMs: 60_000,
+  coolDownMs: 30_000,
+  maxPerMinute: 2,
+};
 
 export interface ModeDecision {
   readonly to: LinkMode;
@@ -32,26 +36,26 @@ export interface ModeDecision {
 /** One host's view of a link: the mode its operator set, and the mode its measurements suggest. */
 export interface ModeView {
   readonly policy: ModePolicy;
-  readonly verdict: Pick<Verdict, 'mode' | 'reason' | 'sinceUs'> | null;
+  readonly verdict: Pick<ModeVerdict, 'mode' | 'reason' | 'sinceUs'> | null;
 }
 
 const MINUTE_US = 60_000_000;
 
 export class ModeGovernor {
-  readonly #limits: ModeLimits;
+  readonly #limits: ModeChangeLimits;
   #mode: LinkMode;
   /** The time of the last change; null in the initial mode, to which `minStayMs` does not apply. */
   #lastChangeUs: number | null = null;
-  #coolUntilUs = 0;
+  #coolDownUntilUs = 0;
   /**
    * When the cool-down after a failed change ends. It also applies to a mode that an operator
    * forces.
    */
-  #failedUntilUs = 0;
+  #failureCoolDownUntilUs = 0;
   /** The times of the automatic changes within the last minute. */
   #recentChangesUs: number[] = [];
 
-  constructor(mode: LinkMode, limits: ModeLimits = MODE_LIMITS) {
+  constructor(mode: LinkMode, limits: ModeChangeLimits = DEFAULT_MODE_CHANGE_LIMITS) {
     assert(limits.maxPerMinute >= 1, 'at least one change a minute');
     this.#mode = mode;
     this.#limits = limits;
@@ -61,29 +65,29 @@ export class ModeGovernor {
     return this.#mode;
   }
 
-  decide(nowUs: number, ownView: ModeView, peer: ModeView): ModeDecision | null {
-    const forced = mostCautious([ownView.policy, peer.policy].filter((each) => each !== 'auto'));
+  decide(nowUs: number, ownView: ModeView, peerView: ModeView): ModeDecision | null {
+    const forced = slowestMode([ownView.policy, peerView.policy].filter((each) => each !== 'auto'));
     if (forced !== null) {
-      if (forced === this.#mode || nowUs < this.#failedUntilUs) return null;
-      const by = ownView.policy === forced ? 'an operator here' : 'an operator at the peer';
-      return { to: forced, forced: true, reason: `forced by ${by}`, sinceUs: null };
+      if (forced === this.#mode || nowUs < this.#failureCoolDownUntilUs) return null;
+      const forcedBy = ownView.policy === forced ? 'an operator here' : 'an operator at the peer';
+      return { to: forced, forced: true, reason: `forced by ${forcedBy}`, sinceUs: null };
     }
     // Each host measures its own sending direction. Choose the mode for the slower of the two.
-    const to = mostCautious(
-      [ownView, peer].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
+    const to = slowestMode(
+      [ownView, peerView].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
     );
     if (to === null || to === this.#mode || !this.#mayChange(nowUs)) return null;
-    const side = ownView.verdict?.mode === to ? ownView : peer;
-    const { reason = '', sinceUs = nowUs } = side.verdict ?? {};
-    const where = side === ownView ? '' : ' (measured by the peer)';
-    return { to, forced: false, reason: `${reason}${where}`, sinceUs };
+    const decidingView = ownView.verdict?.mode === to ? ownView : peerView;
+    const { reason = '', sinceUs = nowUs } = decidingView.verdict ?? {};
+    const reasonSuffix = decidingView === ownView ? '' : ' (measured by the peer)';
+    return { to, forced: false, reason: `${reason}${reasonSuffix}`, sinceUs };
   }
 
   onModeChanged(nowUs: number, to: LinkMode, forced: boolean): void {
     this.#mode = to;
     this.#lastChangeUs = nowUs;
     if (forced) return;
-    this.#coolUntilUs = nowUs + this.#limits.coolDownMs * 1000;
+    this.#coolDownUntilUs = nowUs + this.#limits.coolDownMs * 1000;
     this.#recentChangesUs = [
       ...this.#recentChangesUs.filter((at) => nowUs - at < MINUTE_US),
       nowUs,
@@ -91,7 +95,7 @@ export class ModeGovernor {
   }
 
   onChangeFailed(nowUs: number): void {
-    this.#failedUntilUs = nowUs + this.#limits.coolDownMs * 1000;
+    this.#failureCoolDownUntilUs = nowUs + this.#limits.coolDownMs * 1000;
   }
 
   /**
@@ -99,18 +103,18 @@ export class ModeGovernor {
    * a failed mode change, so that the operator's choice applies at once.
    */
   onOperatorRequest(): void {
-    this.#failedUntilUs = 0;
+    this.#failureCoolDownUntilUs = 0;
   }
 
   #mayChange(nowUs: number): boolean {
     const { minStayMs, maxPerMinute } = this.#limits;
-    if (nowUs < Math.max(this.#coolUntilUs, this.#failedUntilUs)) return false;
+    if (nowUs < Math.max(this.#coolDownUntilUs, this.#failureCoolDownUntilUs)) return false;
     if (this.#lastChangeUs !== null && nowUs - this.#lastChangeUs < minStayMs * 1000) return false;
     return this.#recentChangesUs.filter((at) => nowUs - at < MINUTE_US).length < maxPerMinute;
   }
 }
 
-function mostCautious(modes: readonly LinkMode[]): LinkMode | null {
+function slowestMode(modes: readonly LinkMode[]): LinkMode | null {
   const ranks = modes.map((mode) => LINK_MODES.indexOf(mode));
   return LINK_MODES[Math.max(-1, ...ranks)] ?? null;
 }

@@ -3,28 +3,28 @@
  * The rate of an unsaturated link is only a lower bound. A round trip under load includes our own
  * queues and is only an upper bound.
  */
-import type { BulkPathFacts } from '../../ports/transport.ts';
+import type { BulkPathStats } from '../../ports/transport.ts';
 
 /** The lower and upper bound of a measurement. Null means that the bound is unknown. */
-export interface Bounds {
-  readonly least: number | null;
-  readonly most: number | null;
+export interface MeasurementBounds {
+  readonly lowerBound: number | null;
+  readonly upperBound: number | null;
 }
 
 export interface PathSample {
   readonly atUs: number;
-  readonly rttUs: Bounds;
-  readonly bytesPerSec: Bounds;
+  readonly rttUs: MeasurementBounds;
+  readonly bytesPerSec: MeasurementBounds;
   /** The share of sent segments that were retransmitted. */
   readonly lossShare: number | null;
   readonly jitterUs: number | null;
 }
 
-export interface PathInput {
+export interface PathMeterInput {
   readonly nowUs: number;
-  readonly facts: BulkPathFacts;
+  readonly facts: BulkPathStats;
   /** The round trip of a ping answered since the last sample. */
-  readonly pingUs: number | null;
+  readonly pingRttUs: number | null;
   /** Our own rate limit; 0 is unlimited. */
   readonly limitBytesPerSec: number;
 }
@@ -44,63 +44,68 @@ const BLOCKED_FRACTION_MAX = 0.2;
  * capacity.
  */
 const RATE_LIMITED_FRACTION = 0.9;
-const UNKNOWN: Bounds = { least: null, most: null };
+const UNKNOWN_BOUNDS: MeasurementBounds = { lowerBound: null, upperBound: null };
 
 export class PathMeter {
-  #last: { readonly nowUs: number; readonly facts: BulkPathFacts } | null = null;
+  #previousReading: { readonly nowUs: number; readonly facts: BulkPathStats } | null = null;
 
   /**
    * Measures the interval since the last call. Returns null on the first call, and if the number of
    * streams changed.
    */
-  sample(input: PathInput): PathSample | null {
-    const { nowUs, facts, pingUs } = input;
-    const last = this.#last;
-    this.#last = { nowUs, facts };
+  sample(input: PathMeterInput): PathSample | null {
+    const { nowUs, facts, pingRttUs } = input;
+    const last = this.#previousReading;
+    this.#previousReading = { nowUs, facts };
     if (last === null || nowUs <= last.nowUs || facts.streams !== last.facts.streams) return null;
-    const acked = facts.ackedBytes - last.facts.ackedBytes;
-    const sent = facts.segmentsSent - last.facts.segmentsSent;
-    if (acked < 0 || sent < 0) return null;
-    const isLoaded = acked > 0 && facts.idlePulls === last.facts.idlePulls;
-    const resent = facts.segmentsResent - last.facts.segmentsResent;
+    const ackedBytes = facts.ackedBytes - last.facts.ackedBytes;
+    const sentSegments = facts.segmentsSent - last.facts.segmentsSent;
+    if (ackedBytes < 0 || sentSegments < 0) return null;
+    const isSaturated = ackedBytes > 0 && facts.idlePulls === last.facts.idlePulls;
+    const resentSegments = facts.segmentsResent - last.facts.segmentsResent;
     return {
       atUs: nowUs,
-      rttUs: roundTripBounds(facts, acked > 0, isLoaded, pingUs),
-      bytesPerSec: acked === 0 ? UNKNOWN : measureRates(input, last, acked, isLoaded),
-      lossShare: sent > 0 ? Math.max(0, resent) / sent : null,
-      jitterUs: acked > 0 ? facts.rttVarUs : null,
+      rttUs: roundTripBounds(facts, ackedBytes > 0, isSaturated, pingRttUs),
+      bytesPerSec:
+        ackedBytes === 0 ? UNKNOWN_BOUNDS : bandwidthBounds(input, last, ackedBytes, isSaturated),
+      lossShare: sentSegments > 0 ? Math.max(0, resentSegments) / sentSegments : null,
+      jitterUs: ackedBytes > 0 ? facts.rttVarUs : null,
     };
   }
 
   /** Forgets the last counters, because new streams count from zero. */
   reset(): void {
-    this.#last = null;
+    this.#previousReading = null;
   }
 }
 
 function roundTripBounds(
-  facts: BulkPathFacts,
-  isUsed: boolean,
-  isLoaded: boolean,
+  facts: BulkPathStats,
+  hasTraffic: boolean,
+  isSaturated: boolean,
   pingUs: number | null,
-): Bounds {
-  if (isLoaded && facts.rttUs > 0) return { least: facts.rttMinUs || null, most: facts.rttUs };
-  if (isUsed && facts.rttUs > 0) return { least: facts.rttUs, most: facts.rttUs };
-  return pingUs === null ? UNKNOWN : { least: pingUs, most: pingUs };
+): MeasurementBounds {
+  if (isSaturated && facts.rttUs > 0)
+    return { lowerBound: facts.rttMinUs || null, upperBound: facts.rttUs };
+  if (hasTraffic && facts.rttUs > 0) return { lowerBound: facts.rttUs, upperBound: facts.rttUs };
+  return pingUs === null ? UNKNOWN_BOUNDS : { lowerBound: pingUs, upperBound: pingUs };
 }
 
-function measureRates(
-  { nowUs, facts, limitBytesPerSec }: PathInput,
-  last: { readonly nowUs: number; readonly facts: BulkPathFacts },
-  acked: number,
-  isLoaded: boolean,
-): Bounds {
-  const passedUs = nowUs - last.nowUs;
-  const least = (acked / passedUs) * 1e6;
+function bandwidthBounds(
+  { nowUs, facts, limitBytesPerSec }: PathMeterInput,
+  last: { readonly nowUs: number; readonly facts: BulkPathStats },
+  ackedBytes: number,
+  isSaturated: boolean,
+): MeasurementBounds {
+  const elapsedUs = nowUs - last.nowUs;
+  const least = (ackedBytes / elapsedUs) * 1e6;
   const busyUs = facts.busyUs - last.facts.busyUs;
   const blockedUs = facts.heldUs - last.facts.heldUs;
-  const isBusy = busyUs >= BUSY_FRACTION_MIN * passedUs * facts.streams;
+  const isBusy = busyUs >= BUSY_FRACTION_MIN * elapsedUs * facts.streams;
   const isBlocked = blockedUs > BLOCKED_FRACTION_MAX * busyUs;
-  const isLimited = limitBytesPerSec > 0 && least >= RATE_LIMITED_FRACTION * limitBytesPerSec;
-  return { least, most: isLoaded && isBusy && !isBlocked && !isLimited ? least : null };
+  const isRateLimited = limitBytesPerSec > 0 && least >= RATE_LIMITED_FRACTION * limitBytesPerSec;
+  return {
+    lowerBound: least,
+    upperBound: isSaturated && isBusy && !isBlocked && !isRateLimited ? least : null,
+  };
 }

@@ -12,13 +12,13 @@ export interface RequestedSettings {
   readonly chunkBytes: number | 'auto';
 }
 
-export interface StreamBounds {
+export interface StreamCountBounds {
   readonly start: number;
   readonly min: number;
   readonly max: number;
 }
 
-export interface ChunkBounds {
+export interface ChunkSizeBounds {
   readonly startBytes: number;
   readonly minBytes: number;
   readonly maxBytes: number;
@@ -26,19 +26,19 @@ export interface ChunkBounds {
 
 export interface LinkSettings {
   readonly mode: LinkMode;
-  readonly streams: StreamBounds;
+  readonly streams: StreamCountBounds;
   readonly congestionControl: CongestionControl;
-  readonly chunk: ChunkBounds;
+  readonly chunk: ChunkSizeBounds;
   /** A stream is closed if sent data stays unacknowledged for this long. */
   readonly unreadTimeoutMs: number;
   /** The link is considered lost if nothing is received from the peer for this long. */
-  readonly silenceMs: number;
+  readonly silenceTimeoutMs: number;
 }
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
 
-const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
+const SETTINGS_BY_MODE: Readonly<Record<LinkMode, LinkSettings>> = {
   datacenter: {
     mode: 'datacenter',
     streams: { start: 4, min: 1, max: 64 },
@@ -49,7 +49,7 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     // network.
     chunk: { startBytes: MIB, minBytes: 256 * KIB, maxBytes: MIB },
     unreadTimeoutMs: 15_000,
-    silenceMs: 5_000,
+    silenceTimeoutMs: 5_000,
   },
   hybrid: {
     mode: 'hybrid',
@@ -57,7 +57,7 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     congestionControl: 'bbr',
     chunk: { startBytes: 512 * KIB, minBytes: 64 * KIB, maxBytes: MIB },
     unreadTimeoutMs: 20_000,
-    silenceMs: 10_000,
+    silenceTimeoutMs: 10_000,
   },
   internet: {
     mode: 'internet',
@@ -71,20 +71,20 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
     chunk: { startBytes: 256 * KIB, minBytes: 256 * KIB, maxBytes: MIB },
     // Long enough for a routing change to settle, after which the streams simply continue.
     unreadTimeoutMs: 30_000,
-    silenceMs: 15_000,
+    silenceTimeoutMs: 15_000,
   },
 };
 
-export function settingsOf(mode: LinkMode, requested: RequestedSettings): LinkSettings {
-  const tuned = SETTINGS[mode];
+export function resolveLinkSettings(mode: LinkMode, requested: RequestedSettings): LinkSettings {
+  const preset = SETTINGS_BY_MODE[mode];
   const { streams, chunkBytes, congestionControl } = requested;
   return {
-    ...tuned,
-    streams: streams === 'auto' ? tuned.streams : { start: streams, min: streams, max: streams },
-    congestionControl: congestionControl === 'auto' ? tuned.congestionControl : congestionControl,
+    ...preset,
+    streams: streams === 'auto' ? preset.streams : { start: streams, min: streams, max: streams },
+    congestionControl: congestionControl === 'auto' ? preset.congestionControl : congestionControl,
     chunk:
       chunkBytes === 'auto'
-        ? tuned.chunk
+        ? preset.chunk
         : { startBytes: chunkBytes, minBytes: chunkBytes, maxBytes: chunkBytes },
   };
 }

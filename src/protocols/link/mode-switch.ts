@@ -69,20 +69,20 @@ interface ActiveChange {
   readonly mode: LinkMode;
   /** The reason for a rollback, or null while the steps go forward. */
   readonly why: string | null;
-  readonly done: number;
+  readonly completedSteps: number;
 }
 
 export class ModeSwitch {
-  readonly #timeoutUs: number;
+  readonly #peerAnswerTimeoutUs: number;
   #mode: LinkMode;
   #activeChange: ActiveChange | null = null;
-  #requestedChange: ModeChange | null = null;
-  #attempt = 0;
+  #changeAwaitingPeer: ModeChange | null = null;
+  #lastRequestId = 0;
   #nowUs = 0;
 
   constructor(mode: LinkMode, timeoutUs: number) {
     this.#mode = mode;
-    this.#timeoutUs = timeoutUs;
+    this.#peerAnswerTimeoutUs = timeoutUs;
   }
 
   get mode(): LinkMode {
@@ -91,7 +91,7 @@ export class ModeSwitch {
 
   /** No mode change is in progress. */
   get isSteady(): boolean {
-    return this.#activeChange === null && this.#requestedChange === null;
+    return this.#activeChange === null && this.#changeAwaitingPeer === null;
   }
 
   step(input: ModeSwitchInput): readonly ModeSwitchEffect[] {
@@ -109,14 +109,14 @@ export class ModeSwitch {
         }
         return [{ type: 'answer', attempt: input.attempt, error: null }];
       case 'answered':
-        if (this.#requestedChange === null || input.attempt !== this.#attempt) return [];
-        return this.#onPeerAnswer(this.#requestedChange, input.error);
+        if (this.#changeAwaitingPeer === null || input.attempt !== this.#lastRequestId) return [];
+        return this.#onPeerAnswer(this.#changeAwaitingPeer, input.error);
       case 'late':
-        return this.#requestedChange === null
+        return this.#changeAwaitingPeer === null
           ? []
-          : this.#onPeerAnswer(this.#requestedChange, 'the peer did not answer');
+          : this.#onPeerAnswer(this.#changeAwaitingPeer, 'the peer did not answer');
       case 'linkLost':
-        this.#requestedChange = null;
+        this.#changeAwaitingPeer = null;
         return [];
     }
   }
@@ -130,35 +130,52 @@ export class ModeSwitch {
       steps: MODE_STEPS,
       mode: to,
       why: null,
-      done: 0,
+      completedSteps: 0,
     });
   }
 
-  #applyNextStep(work: ActiveChange): readonly ModeSwitchEffect[] {
-    const step = work.steps[work.done];
-    if (step === undefined) return this.#finishChange(work);
-    this.#activeChange = work;
-    return [{ type: 'apply', step, mode: work.mode }];
+  #applyNextStep(activeChange: ActiveChange): readonly ModeSwitchEffect[] {
+    const step = activeChange.steps[activeChange.completedSteps];
+    if (step === undefined) return this.#finishChange(activeChange);
+    this.#activeChange = activeChange;
+    return [{ type: 'apply', step, mode: activeChange.mode }];
   }
 
   #onStepApplied({
     step,
     error,
   }: ModeSwitchInput & { type: 'applied' }): readonly ModeSwitchEffect[] {
-    const work = this.#activeChange;
-    assert(work !== null && work.steps[work.done] === step, 'the result is for the current step');
-    if (error === null) return this.#applyNextStep({ ...work, done: work.done + 1 });
-    if (work.why !== null) {
+    const activeChange = this.#activeChange;
+    assert(
+      activeChange !== null && activeChange.steps[activeChange.completedSteps] === step,
+      'the result is for the current step',
+    );
+    if (error === null)
+      return this.#applyNextStep({
+        ...activeChange,
+        completedSteps: activeChange.completedSteps + 1,
+      });
+    if (activeChange.why !== null) {
       this.#activeChange = null;
-      return [{ type: 'restart', why: `${work.why}; then ${step}: ${error}` }];
+      return [{ type: 'restart', why: `${activeChange.why}; then ${step}: ${error}` }];
     }
     // Roll back, including the step that failed, because it may have been partly applied.
-    return this.#rollBack(work, work.done + 1, `${step}: ${error}`);
+    return this.#rollBack(activeChange, activeChange.completedSteps + 1, `${step}: ${error}`);
   }
 
-  #rollBack(work: ActiveChange, count: number, why: string): readonly ModeSwitchEffect[] {
-    const steps = work.steps.slice(0, count).reverse();
-    return this.#applyNextStep({ ...work, steps, mode: work.change.from, why, done: 0 });
+  #rollBack(
+    activeChange: ActiveChange,
+    stepCount: number,
+    why: string,
+  ): readonly ModeSwitchEffect[] {
+    const steps = activeChange.steps.slice(0, stepCount).reverse();
+    return this.#applyNextStep({
+      ...activeChange,
+      steps,
+      mode: activeChange.change.from,
+      why,
+      completedSteps: 0,
+    });
   }
 
   #finishChange({ change, attempt, why }: ActiveChange): readonly ModeSwitchEffect[] {
@@ -175,31 +192,51 @@ export class ModeSwitch {
         { type: 'agreed', change },
       ];
     }
-    this.#attempt += 1;
-    this.#requestedChange = change;
+    this.#lastRequestId += 1;
+    this.#changeAwaitingPeer = change;
     return [
       { type: 'inForce', change },
-      { type: 'tell', attempt: this.#attempt, to: change.to, reason: change.reason },
-      { type: 'waitUntil', atUs: this.#nowUs + this.#timeoutUs },
+      { type: 'tell', attempt: this.#lastRequestId, to: change.to, reason: change.reason },
+      { type: 'waitUntil', atUs: this.#nowUs + this.#peerAnswerTimeoutUs },
     ];
   }
 
   #onPeerAnswer(change: ModeChange, error: string | null): readonly ModeSwitchEffect[] {
-    this.#requestedChange = null;
+    this.#changeAwaitingPeer = null;
     if (error === null) return [{ type: 'agreed', change }];
     // The peer refused or did not answer, so roll back. Announce the old mode too, because a peer
     // that did not answer may have switched anyway.
     this.#mode = change.from;
-    this.#attempt += 1;
+    this.#lastRequestId += 1;
     const reason = `rolled back: ${error}`;
-    const tell = { type: 'tell', attempt: this.#attempt, to: change.from, reason } as const;
-    const work = { change, attempt: null, steps: MODE_STEPS, mode: change.to, why: null, done: 0 };
-    return [tell, ...this.#rollBack(work, MODE_STEPS.length, `the peer: ${error}`)];
+    const announceEffect = {
+      type: 'tell',
+      attempt: this.#lastRequestId,
+      to: change.from,
+      reason,
+    } as const;
+    const activeChange = {
+      change,
+      attempt: null,
+      steps: MODE_STEPS,
+      mode: change.to,
+      why: null,
+      completedSteps: 0,
+    };
+    return [
+      announceEffect,
+      ...this.#rollBack(activeChange, MODE_STEPS.length, `the peer: ${error}`),
+    ];
   }
 
   /** Returns the effect that tells the peer the current mode again, for use after a reconnect. */
   resendMode(): ModeSwitchEffect {
-    this.#attempt += 1;
-    return { type: 'tell', attempt: this.#attempt, to: this.#mode, reason: 'the link is back' };
+    this.#lastRequestId += 1;
+    return {
+      type: 'tell',
+      attempt: this.#lastRequestId,
+      to: this.#mode,
+      reason: 'the link is back',
+    };
   }
 }

@@ -1,25 +1,25 @@
 /** What a link has learned about its network's rate, from probes and from its own transfers. */
 import type { ProbeProgress } from '../../ports/transport.ts';
-import { isSlow } from './encoding.ts';
-import type { Bounds } from './mode-path.ts';
+import { isSlowerThanEncoder } from './encoding.ts';
+import type { MeasurementBounds } from './mode-path.ts';
 
 /** The most filler that a probe sends. */
 export const PROBE_BYTES: number = 4 * 2 ** 20;
 /** A probe does not wait for its last bytes, whose acknowledgement the peer may delay. */
-const PROBE_ENOUGH_BYTES = PROBE_BYTES * 0.75;
+const PROBE_COMPLETE_BYTES = PROBE_BYTES * 0.75;
 /** A slow network ends a probe after the first time, and nothing prolongs it beyond the second. */
-const PROBE_US = 60_000;
-const PROBE_MAX_US = 250_000;
-const SLOW_RATES_MIN = 4;
+const SLOW_PROBE_DURATION_US = 60_000;
+const PROBE_DURATION_MAX_US = 250_000;
+const SLOW_RATE_SAMPLES_MIN = 4;
 /** Encoding can hide that a network has become faster, so an unconfirmed rate is probed again. */
-const RATE_VALID_US = 600_000_000;
+const RATE_TTL_US = 600_000_000;
 /** Two rates that differ by less than this share count as the same. */
 const RATE_TOLERANCE = 0.2;
 
-export class NetworkRate {
+export class NetworkRateEstimator {
   #bytesPerSec: number | null = null;
-  #trustedUntilUs = 0;
-  #previous: Bounds = { least: null, most: null };
+  #freshUntilUs = 0;
+  #previousSample: MeasurementBounds = { lowerBound: null, upperBound: null };
 
   /** Null while unknown. */
   get bytesPerSec(): number | null {
@@ -27,47 +27,54 @@ export class NetworkRate {
   }
 
   isTrusted(nowUs: number): boolean {
-    return nowUs < this.#trustedUntilUs;
+    return nowUs < this.#freshUntilUs;
   }
 
   /** Keeps the rate until a probe replaces it. A new connection may take another route. */
   markStale(): void {
-    this.#trustedUntilUs = 0;
+    this.#freshUntilUs = 0;
   }
 
-  /** Takes the progress of the probe that began at `sinceUs`. True if the probe should end. */
+  /** Takes the progress of the probe that began at `probeStartUs`. True if the probe should end. */
   onProbeProgress(
     { deliveredBytes, rates }: ProbeProgress,
-    sinceUs: number,
+    probeStartUs: number,
     nowUs: number,
   ): boolean {
     // The earlier half shows TCP's slow start. A traffic shaper lets bursts through at any time, and
     // each burst gives many high rates, so the lower quartile counts.
     const recentRates = rates.slice(Math.floor(rates.length / 2)).sort((a, b) => a - b);
-    const quartile = recentRates[Math.floor(recentRates.length / 4)];
-    const isComplete = deliveredBytes >= PROBE_ENOUGH_BYTES;
-    const isLate = nowUs - sinceUs >= PROBE_MAX_US;
-    if (quartile === undefined) return isComplete || isLate;
+    const lowerQuartileRate = recentRates[Math.floor(recentRates.length / 4)];
+    const isComplete = deliveredBytes >= PROBE_COMPLETE_BYTES;
+    const isTimedOut = nowUs - probeStartUs >= PROBE_DURATION_MAX_US;
+    if (lowerQuartileRate === undefined) return isComplete || isTimedOut;
     // A busy host may have sent only the first burst so far, so a part never shows a fast network.
-    const isSteady =
-      nowUs - sinceUs >= PROBE_US && recentRates.filter(isSlow).length >= SLOW_RATES_MIN;
-    const isNarrow = isSlow(quartile) && (isSteady || (isLate && recentRates.length > 1));
-    if (!isComplete && !isNarrow) return isLate;
-    this.#bytesPerSec = quartile;
-    this.#trustedUntilUs = nowUs + RATE_VALID_US;
+    const isSteadilySlow =
+      nowUs - probeStartUs >= SLOW_PROBE_DURATION_US &&
+      recentRates.filter(isSlowerThanEncoder).length >= SLOW_RATE_SAMPLES_MIN;
+    const isSlowNetwork =
+      isSlowerThanEncoder(lowerQuartileRate) &&
+      (isSteadilySlow || (isTimedOut && recentRates.length > 1));
+    if (!isComplete && !isSlowNetwork) return isTimedOut;
+    this.#bytesPerSec = lowerQuartileRate;
+    this.#freshUntilUs = nowUs + RATE_TTL_US;
     return true;
   }
 
   /** Takes the rate of the link's next sample. Acknowledgements come in bursts, so two must agree. */
-  onSample(sample: Bounds, nowUs: number): void {
-    const previous = this.#previous;
-    this.#previous = sample;
+  onSample(sample: MeasurementBounds, nowUs: number): void {
+    const previous = this.#previousSample;
+    this.#previousSample = sample;
     // A network's limit is steady. A busy host can look like a slow network too, but its rate jumps.
-    if (sample.most !== null && previous.most !== null && isSameRate(sample.most, previous.most)) {
-      return this.#updateRate(sample.most, nowUs);
+    if (
+      sample.upperBound !== null &&
+      previous.upperBound !== null &&
+      isSameRate(sample.upperBound, previous.upperBound)
+    ) {
+      return this.#updateRate(sample.upperBound, nowUs);
     }
-    const least = Math.min(sample.least ?? 0, previous.least ?? 0);
-    if (this.#bytesPerSec === null ? !isSlow(least) : least > this.#bytesPerSec) {
+    const least = Math.min(sample.lowerBound ?? 0, previous.lowerBound ?? 0);
+    if (this.#bytesPerSec === null ? !isSlowerThanEncoder(least) : least > this.#bytesPerSec) {
       this.#updateRate(least, nowUs);
     }
   }
@@ -75,7 +82,7 @@ export class NetworkRate {
   #updateRate(bytesPerSec: number, nowUs: number): void {
     const isConfirmed = this.#bytesPerSec !== null && isSameRate(bytesPerSec, this.#bytesPerSec);
     if (!isConfirmed) this.#bytesPerSec = bytesPerSec;
-    this.#trustedUntilUs = isConfirmed || !isSlow(bytesPerSec) ? nowUs + RATE_VALID_US : 0;
+    this.#freshUntilUs = isConfirmed || !isSlowerThanEncoder(bytesPerSec) ? nowUs + RATE_TTL_US : 0;
   }
 }
 

@@ -8,7 +8,7 @@
  */
 import { dwcp } from '#wire';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { equalBytes } from './handshake.ts';
+import { equalBytesConstantTime } from './handshake.ts';
 
 /** HMAC-SHA-256. It is passed in, because protocol state machines may not import `node:crypto`. */
 export type Hmac = (key: Uint8Array, data: Uint8Array) => Uint8Array;
@@ -32,7 +32,11 @@ function linkIdOf(key: JoinKey): Uint8Array {
   return key.hmac(key.secret, encodeAscii('dwcp link id')).slice(0, LINK_ID_BYTES);
 }
 
-export function makeJoin(key: JoinKey, challenge: Uint8Array, request: JoinRequest): Uint8Array {
+export function encodeJoinRequest(
+  key: JoinKey,
+  challenge: Uint8Array,
+  request: JoinRequest,
+): Uint8Array {
   const { node, streamIndex, nonce } = request;
   const linkId = linkIdOf(key);
   const mac = key.hmac(key.secret, joinMacInput(challenge, linkId, request));
@@ -42,7 +46,7 @@ export function makeJoin(key: JoinKey, challenge: Uint8Array, request: JoinReque
 /**
  * The host name in a bulk stream's handshake message, not yet verified. Null if it is malformed.
  */
-export function claimedNode(message: Uint8Array): string | null {
+export function unverifiedNodeIdOf(message: Uint8Array): string | null {
   try {
     return dwcp.StreamJoin.decode(message).node ?? null;
   } catch {
@@ -50,7 +54,7 @@ export function claimedNode(message: Uint8Array): string | null {
   }
 }
 
-export function checkJoin(
+export function verifyJoinRequest(
   key: JoinKey,
   peer: string,
   challenge: Uint8Array,
@@ -74,22 +78,26 @@ export function checkJoin(
   const nonce = Uint8Array.from(join.nonce ?? []);
   if (node !== peer) return refuse(`it claims to come from ${node}`);
   if (nonce.length !== NONCE_BYTES) return refuse('its nonce has the wrong length');
-  if (!equalBytes(linkId, Uint8Array.from(join.linkId ?? []))) {
+  if (!equalBytesConstantTime(linkId, Uint8Array.from(join.linkId ?? []))) {
     return refuse('it belongs to another control channel');
   }
   const request = { node, streamIndex, nonce };
   const mac = key.hmac(key.secret, joinMacInput(challenge, linkId, request));
-  if (!equalBytes(mac, Uint8Array.from(join.mac ?? [])))
+  if (!equalBytesConstantTime(mac, Uint8Array.from(join.mac ?? [])))
     return refuse('its MAC is wrong (the authentication code of its handshake)');
   return succeeded(request);
 }
 
-export function makeAccept(key: JoinKey, challenge: Uint8Array, nonce: Uint8Array): Uint8Array {
+export function encodeJoinAccept(
+  key: JoinKey,
+  challenge: Uint8Array,
+  nonce: Uint8Array,
+): Uint8Array {
   const mac = key.hmac(key.secret, concat(encodeAscii('dwcp accept'), challenge, nonce));
   return dwcp.StreamAccept.encode({ mac }).finish();
 }
 
-export function checkAccept(
+export function verifyJoinAccept(
   key: JoinKey,
   challenge: Uint8Array,
   nonce: Uint8Array,
@@ -97,7 +105,7 @@ export function checkAccept(
 ): boolean {
   const accept = tryDecode(() => dwcp.StreamAccept.decode(message));
   const mac = key.hmac(key.secret, concat(encodeAscii('dwcp accept'), challenge, nonce));
-  return accept !== null && equalBytes(mac, Uint8Array.from(accept.mac ?? []));
+  return accept !== null && equalBytesConstantTime(mac, Uint8Array.from(accept.mac ?? []));
 }
 
 /**
@@ -105,10 +113,10 @@ export function checkAccept(
  */
 function joinMacInput(challenge: Uint8Array, linkId: Uint8Array, request: JoinRequest): Uint8Array {
   const node = encodeAscii(request.node);
-  const numbers = new Uint8Array(8);
-  new DataView(numbers.buffer).setUint32(0, node.length);
-  new DataView(numbers.buffer).setUint32(4, request.streamIndex);
-  return concat(encodeAscii('dwcp join'), challenge, numbers, node, linkId, request.nonce);
+  const lengthAndIndex = new Uint8Array(8);
+  new DataView(lengthAndIndex.buffer).setUint32(0, node.length);
+  new DataView(lengthAndIndex.buffer).setUint32(4, request.streamIndex);
+  return concat(encodeAscii('dwcp join'), challenge, lengthAndIndex, node, linkId, request.nonce);
 }
 
 function tryDecode<T>(decode: () => T): T | null {

@@ -11,7 +11,7 @@ import { nameHash } from './name-hash.ts';
 export interface FeederTopology {
   readonly voters: readonly string[];
   /** The hosts without a vote, in the order in which they joined. */
-  readonly others: readonly string[];
+  readonly nonVoters: readonly string[];
   /**
    * The most hosts to which one host forwards the replicated log. It is exceeded only when every
    * host that could forward the log has reached this limit.
@@ -20,7 +20,7 @@ export interface FeederTopology {
 }
 
 /** How many non-voters a host tries as its source of the log before it falls back to the voters. */
-const CANDIDATES_MAX = 3;
+const FEEDER_CANDIDATES_MAX = 3;
 
 /**
  * The hosts from which `self` should read the replicated log: its assigned source first, then the
@@ -28,50 +28,52 @@ const CANDIDATES_MAX = 3;
  */
 export function feedersOf(
   self: string,
-  { voters, others, fanOutMax }: FeederTopology,
+  { voters, nonVoters, fanOutMax }: FeederTopology,
 ): readonly string[] {
-  const oldest = others.slice(0, voters.length * fanOutMax);
-  const place = others.indexOf(self);
-  if (place < oldest.length)
-    return assignFeeders(self, oldest.slice(0, Math.max(0, place)), voters, fanOutMax);
-  return assignFeeders(self, others.slice(oldest.length, place), oldest, fanOutMax).slice(
-    0,
-    CANDIDATES_MAX,
-  );
+  const firstTierHosts = nonVoters.slice(0, voters.length * fanOutMax);
+  const joinIndex = nonVoters.indexOf(self);
+  if (joinIndex < firstTierHosts.length)
+    return assignFeeders(self, firstTierHosts.slice(0, Math.max(0, joinIndex)), voters, fanOutMax);
+  return assignFeeders(
+    self,
+    nonVoters.slice(firstTierHosts.length, joinIndex),
+    firstTierHosts,
+    fanOutMax,
+  ).slice(0, FEEDER_CANDIDATES_MAX);
 }
 
 /**
- * Orders the possible log sources (`feeders`) for `self`, best first. The hosts in `before` choose
+ * Orders the possible log sources (`feeders`) for `self`, best first. The hosts in `earlierHosts` choose
  * first, each taking its top-ranked source that serves fewer than `fanOutMax` hosts.
  */
 function assignFeeders(
   self: string,
-  before: readonly string[],
+  earlierHosts: readonly string[],
   feeders: readonly string[],
   fanOutMax: number,
 ): readonly string[] {
   const freeSlots = new Map(feeders.map((feeder) => [feeder, fanOutMax]));
-  for (const host of before) {
+  for (const host of earlierHosts) {
     const feeder = topRankedFeeder(host, freeSlots.keys());
     if (feeder === null) break;
     const remainingCapacity = (freeSlots.get(feeder) ?? 0) - 1;
     if (remainingCapacity > 0) freeSlots.set(feeder, remainingCapacity);
     else freeSlots.delete(feeder);
   }
-  const own = topRankedFeeder(self, freeSlots.keys());
-  const rest = rankFeeders(self, feeders).filter((feeder) => feeder !== own);
-  return own === null ? rest : [own, ...rest];
+  const assignedFeeder = topRankedFeeder(self, freeSlots.keys());
+  const fallbackFeeders = rankFeeders(self, feeders).filter((feeder) => feeder !== assignedFeeder);
+  return assignedFeeder === null ? fallbackFeeders : [assignedFeeder, ...fallbackFeeders];
 }
 
 function topRankedFeeder(host: string, feeders: Iterable<string>): string | null {
   const salt = nameHash(host, 0);
-  let favourite: string | null = null;
-  let best = Number.POSITIVE_INFINITY;
+  let bestFeeder: string | null = null;
+  let bestRank = Number.POSITIVE_INFINITY;
   for (const feeder of feeders) {
     const rank = nameHash(feeder, salt);
-    if (rank < best) [favourite, best] = [feeder, rank];
+    if (rank < bestRank) [bestFeeder, bestRank] = [feeder, rank];
   }
-  return favourite;
+  return bestFeeder;
 }
 
 /**

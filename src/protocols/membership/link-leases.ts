@@ -2,7 +2,7 @@
  * Leases on links in a large cluster. A host that needs a link renews its lease periodically. A
  * link that neither end has needed for a while is closed.
  */
-export type LeaseInput =
+export type LinkLeaseInput =
   /**
    * A request to review the links. `wanted` lists the peers that this host needs a link to, and
    * `open` those whose link is up or being dialled by either end.
@@ -19,47 +19,47 @@ export type LeaseInput =
  * An action on the link to `peer`. `keep` asks the peer to keep the link open. `knock` asks the
  * peer to dial us, which is needed when the peer is the side that dials.
  */
-export interface LeaseEffect {
+export interface LinkLeaseEffect {
   readonly type: 'open' | 'close' | 'keep' | 'knock';
   readonly peer: string;
 }
 
-interface Lease {
+interface LinkLease {
   /** When either end last wanted the link. */
   lastWantedUs: number;
   /** When this host next asks the peer to keep the link open. */
   renewAtUs: number;
   /** When the peer starts to count as unreachable. Null while the link is up. */
-  overdueUs: number | null;
+  unreachableAtUs: number | null;
 }
 
 /**
  * How long an unused link stays open. Outlasts several lost renewals, and lets the next migration
  * to the same host reuse the link.
  */
-const LINGER_US = 20_000_000;
+const IDLE_LINK_LINGER_US = 20_000_000;
 const RENEW_INTERVAL_US = 5_000_000;
 const CONNECT_TIMEOUT_US = 3_000_000;
 
 export class LinkLeases {
-  readonly #leases = new Map<string, Lease>();
+  readonly #leases = new Map<string, LinkLease>();
   #wantedPeers: ReadonlySet<string> = new Set();
 
   /** The link broke, or did not come up in time. False for a link that is not being dialled. */
   isDown(peer: string, nowUs: number): boolean {
-    return nowUs >= (this.#leases.get(peer)?.overdueUs ?? Number.POSITIVE_INFINITY);
+    return nowUs >= (this.#leases.get(peer)?.unreachableAtUs ?? Number.POSITIVE_INFINITY);
   }
 
-  step(input: LeaseInput & { readonly nowUs: number }): readonly LeaseEffect[] {
+  step(input: LinkLeaseInput & { readonly nowUs: number }): readonly LinkLeaseEffect[] {
     const { nowUs } = input;
     if (input.type === 'look') return this.#poll(input.wanted, new Set(input.open), nowUs);
     const { peer } = input;
     if (input.type !== 'linkDown') {
-      Object.assign(this.#leaseOf(peer, nowUs), { lastWantedUs: nowUs, overdueUs: null });
+      Object.assign(this.#leaseOf(peer, nowUs), { lastWantedUs: nowUs, unreachableAtUs: null });
       return [];
     }
     if (this.#wantedPeers.has(peer)) {
-      Object.assign(this.#leaseOf(peer, nowUs), { overdueUs: nowUs, renewAtUs: nowUs });
+      Object.assign(this.#leaseOf(peer, nowUs), { unreachableAtUs: nowUs, renewAtUs: nowUs });
       return [];
     }
     // The link went down and we do not need it, so close it instead of reconnecting. Otherwise the
@@ -69,33 +69,33 @@ export class LinkLeases {
 
   #poll(
     wantedPeers: ReadonlySet<string>,
-    open: ReadonlySet<string>,
+    openPeers: ReadonlySet<string>,
     nowUs: number,
-  ): readonly LeaseEffect[] {
+  ): readonly LinkLeaseEffect[] {
     this.#wantedPeers = wantedPeers;
-    const effects: LeaseEffect[] = [];
-    for (const peer of this.#leases.keys()) if (!open.has(peer)) this.#leases.delete(peer);
+    const effects: LinkLeaseEffect[] = [];
+    for (const peer of this.#leases.keys()) if (!openPeers.has(peer)) this.#leases.delete(peer);
     for (const peer of wantedPeers) {
-      if (!open.has(peer)) effects.push({ type: 'open', peer });
+      if (!openPeers.has(peer)) effects.push({ type: 'open', peer });
       const lease = this.#leaseOf(peer, nowUs);
       lease.lastWantedUs = nowUs;
       if (nowUs < lease.renewAtUs) continue;
       lease.renewAtUs = nowUs + RENEW_INTERVAL_US;
-      effects.push({ type: lease.overdueUs === null ? 'keep' : 'knock', peer });
+      effects.push({ type: lease.unreachableAtUs === null ? 'keep' : 'knock', peer });
     }
-    for (const peer of open) {
-      if (nowUs - this.#leaseOf(peer, nowUs).lastWantedUs < LINGER_US) continue;
+    for (const peer of openPeers) {
+      if (nowUs - this.#leaseOf(peer, nowUs).lastWantedUs < IDLE_LINK_LINGER_US) continue;
       this.#leases.delete(peer);
       effects.push({ type: 'close', peer });
     }
     return effects;
   }
 
-  #leaseOf(peer: string, nowUs: number): Lease {
+  #leaseOf(peer: string, nowUs: number): LinkLease {
     const lease = this.#leases.get(peer) ?? {
       lastWantedUs: nowUs,
       renewAtUs: nowUs,
-      overdueUs: nowUs + CONNECT_TIMEOUT_US,
+      unreachableAtUs: nowUs + CONNECT_TIMEOUT_US,
     };
     this.#leases.set(peer, lease);
     return lease;

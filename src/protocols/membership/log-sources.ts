@@ -18,13 +18,13 @@ export interface LogSourceFacts {
  * How long a host without a leader tries one extra peer as a source of the log. It allows time to
  * connect, and to give up on a source that stays silent.
  */
-const SEARCH_TURN_US = 5_000_000;
+const EXTRA_SOURCE_TRIAL_US = 5_000_000;
 
 /**
  * The peers to stay connected to in order to receive the log. They are the assigned sources and
  * then the voters, in order of preference, up to and including the first that is not down.
  */
-export function logSources({
+export function chooseLogSources({
   self,
   voters,
   feeders,
@@ -33,13 +33,16 @@ export function logSources({
   leaderlessUs,
 }: LogSourceFacts): readonly string[] {
   const salt = nameHash(self, 0);
-  const inOrder = [...new Set([...feeders, ...rankFeeders(self, voters)])];
-  const firstGood = inOrder.findIndex((peer) => !isDown(peer));
-  const sources = firstGood < 0 ? inOrder : inOrder.slice(0, firstGood + 1);
-  const turn = Math.floor(leaderlessUs / SEARCH_TURN_US);
-  if (turn === 0) return sources;
+  const rankedSources = [...new Set([...feeders, ...rankFeeders(self, voters)])];
+  const firstUpIndex = rankedSources.findIndex((peer) => !isDown(peer));
+  const sources = firstUpIndex < 0 ? rankedSources : rankedSources.slice(0, firstUpIndex + 1);
+  const searchRound = Math.floor(leaderlessUs / EXTRA_SOURCE_TRIAL_US);
+  if (searchRound === 0) return sources;
   // There is still no leader, so also try other peers in turn. The assigned source may be up but
   // have no log to serve, or all voters may have been replaced while this host was offline.
-  const searched = [feeders[turn % feeders.length], peers[(salt + turn) % peers.length]];
-  return [...sources, ...searched.filter((peer) => peer !== undefined)];
+  const extraSources = [
+    feeders[searchRound % feeders.length],
+    peers[(salt + searchRound) % peers.length],
+  ];
+  return [...sources, ...extraSources.filter((peer) => peer !== undefined)];
 }

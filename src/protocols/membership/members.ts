@@ -1,12 +1,12 @@
 /** This host's SWIM member table: the health and incarnation of each host. */
-import { countHash } from './name-hash.ts';
+import { hashNameAndCount } from './name-hash.ts';
 import type { Suspicion } from './suspicion.ts';
-import type { Health, Statement } from './types.ts';
+import type { Health, MemberUpdate } from './types.ts';
 
 export interface Member {
   readonly health: Health;
   readonly incarnation: number;
-  readonly proof: Statement['proof'];
+  readonly proof: MemberUpdate['proof'];
   readonly suspicion: Suspicion | null;
 }
 
@@ -14,7 +14,7 @@ const HEALTH_PRECEDENCE: Readonly<Record<Health, number>> = { alive: 0, suspect:
 /** A member that we have no update about counts as alive, because it was alive when it joined. */
 const DEFAULT_MEMBER: Member = { health: 'alive', incarnation: 0, proof: null, suspicion: null };
 
-export class Members {
+export class MemberTable {
   /** Open suspicions, by suspected host. */
   readonly suspicions: Map<string, Suspicion> = new Map();
   readonly #members = new Map<string, Member>();
@@ -37,7 +37,7 @@ export class Members {
   }
 
   /** Whether the update overrides what we know, by SWIM's precedence rules. */
-  isNewer({ member, health, incarnation }: Statement): boolean {
+  isNewer({ member, health, incarnation }: MemberUpdate): boolean {
     const existingMember = this.get(member);
     if (incarnation !== existingMember.incarnation) return incarnation > existingMember.incarnation;
     return HEALTH_PRECEDENCE[health] > HEALTH_PRECEDENCE[existingMember.health];
@@ -45,7 +45,7 @@ export class Members {
 
   set(host: string, member: Member): void {
     this.#digest =
-      (this.#digest - fingerprint(host, this.get(host)) + fingerprint(host, member)) | 0;
+      (this.#digest - memberChecksum(host, this.get(host)) + memberChecksum(host, member)) | 0;
     this.#members.set(host, member);
     if (member.suspicion === null) this.suspicions.delete(host);
     else this.suspicions.set(host, member.suspicion);
@@ -60,7 +60,7 @@ export class Members {
   }
 
   /** The whole table as a list of updates, for a full state exchange. */
-  statements(): readonly Statement[] {
+  statements(): readonly MemberUpdate[] {
     return [...this.#members].map(([member, { health, incarnation, proof }]) => {
       // Suspicions are left out here. They are gossiped separately, together with their accuser.
       return { member, health: health === 'dead' ? health : 'alive', incarnation, proof };
@@ -68,8 +68,8 @@ export class Members {
   }
 }
 
-function fingerprint(host: string, { health, incarnation }: Member): number {
+function memberChecksum(host: string, { health, incarnation }: Member): number {
   if (incarnation === 0 && health !== 'dead') return 0;
-  const hash = countHash(host, incarnation);
+  const hash = hashNameAndCount(host, incarnation);
   return health === 'dead' ? ~hash : hash;
 }

@@ -12,18 +12,18 @@
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
-import { Gossip } from './gossip.ts';
-import { incarnationText, isProven } from './incarnation.ts';
-import { Members } from './members.ts';
-import { PROBE_STEPS, type Probe, ProbeOrder } from './probe.ts';
-import { Rings } from './rings.ts';
-import { CONFIRMATIONS, suspicionTimeoutUs } from './suspicion.ts';
+import { GossipQueue } from './gossip.ts';
+import { hasValidIncarnationProof, incarnationSigningInput } from './incarnation.ts';
+import { MemberTable } from './members.ts';
+import { PROBE_STEPS, type Probe, ProbeTargetPicker } from './probe.ts';
+import { GossipRings } from './rings.ts';
+import { SUSPICION_CONFIRMATIONS, suspicionTimeoutUs } from './suspicion.ts';
 import type {
   Health,
   MembershipEffect,
   MembershipInput,
   MembershipMessage,
-  Statement,
+  MemberUpdate,
 } from './types.ts';
 
 export interface MembershipOptions {
@@ -34,7 +34,7 @@ export interface MembershipOptions {
   readonly notary: Notary;
 }
 
-export const INTERVAL_US = 1_000_000;
+export const PROBE_INTERVAL_US = 1_000_000;
 const GOSSIP_INTERVAL_US = 200_000;
 const INDIRECT_PROBE_HELPERS = 3;
 /**
@@ -52,11 +52,11 @@ const ISOLATED_AFTER_INTERVALS = 3;
  * Gossip takes about this long to spread, so a longer difference means a lost update.
  */
 const DIGEST_MISMATCH_GRACE_US = 3_000_000;
-const TABLE_EVERY_US = 10_000_000;
+const TABLE_REQUEST_INTERVAL_US = 10_000_000;
 /**
  * The most updates per table message, since their signatures are verified in one event loop turn.
  */
-const TABLE_STATEMENTS = 64;
+const TABLE_UPDATES_PER_MESSAGE = 64;
 
 type MessageBody<T> = T extends unknown
   ? Omit<T, 'incarnation' | 'proof' | 'digest' | 'statements'>
@@ -71,14 +71,14 @@ export class Membership {
   readonly #self: string;
   readonly #random: RandomStream;
   readonly #notary: Notary;
-  readonly #members = new Members();
-  readonly #gossip = new Gossip();
-  readonly #probeOrder: ProbeOrder;
-  #rings = new Rings([]);
+  readonly #members = new MemberTable();
+  readonly #gossipQueue = new GossipQueue();
+  readonly #probeOrder: ProbeTargetPicker;
+  #rings = new GossipRings([]);
   #neighbours: readonly string[] = [];
-  #probe: Probe | null = null;
-  #probeAtUs = 0;
-  #sequence = 0;
+  #currentProbe: Probe | null = null;
+  #probeTimerDueUs = 0;
+  #lastProbeSequence = 0;
   #isGossipScheduled = false;
   /**
    * Lifeguard's local health score. It rises with each sign that this host or its network is at
@@ -95,7 +95,7 @@ export class Membership {
    */
   readonly #peersWithSameDigest = new Set<string>();
   #lastTableRequestUs = Number.NEGATIVE_INFINITY;
-  #hasTable = false;
+  #hasReceivedMemberTable = false;
   #nowUs = 0;
   #effects: MembershipEffect[] = [];
 
@@ -104,7 +104,7 @@ export class Membership {
     this.#self = self;
     this.#setOwnIncarnation(incarnation);
     this.#random = random;
-    this.#probeOrder = new ProbeOrder(random);
+    this.#probeOrder = new ProbeTargetPicker(random);
   }
 
   healthOf(host: string): Health {
@@ -153,29 +153,29 @@ export class Membership {
   }
 
   #setOwnIncarnation(incarnation: number): void {
-    const proof = this.#notary.sign(incarnationText(this.#self, incarnation));
+    const proof = this.#notary.sign(incarnationSigningInput(this.#self, incarnation));
     this.#members.set(this.#self, { health: 'alive', incarnation, proof, suspicion: null });
     this.#peersWithSameDigest.clear();
   }
 
   /** A statement about the newest incarnation of `member` that is known here. */
-  #statementAbout(member: string, health: Health): Statement {
+  #statementAbout(member: string, health: Health): MemberUpdate {
     const { incarnation, proof } = this.#members.get(member);
     return { member, health, incarnation, proof };
   }
 
   // ---- neighbours -------------------------------------------------------------------------------
 
-  #setRings(rings: Rings): void {
-    const wasIn = this.#rings.hosts.has(this.#self);
+  #setRings(rings: GossipRings): void {
+    const wasMember = this.#rings.hosts.has(this.#self);
     this.#rings = rings;
     const ownMember = this.#members.get(this.#self);
     this.#members.keepOnly(rings.hosts);
     this.#members.set(this.#self, ownMember);
     this.#peersWithSameDigest.clear();
     this.#updateNeighbours();
-    if (wasIn || !rings.hosts.has(this.#self)) return;
-    this.#hasTable = false;
+    if (wasMember || !rings.hosts.has(this.#self)) return;
+    this.#hasReceivedMemberTable = false;
     // This host has just become a member. Until now no suspected host could send it a refutation,
     // so restart the timeouts of all open suspicions.
     for (const suspicion of this.#members.suspicions.values()) {
@@ -183,7 +183,7 @@ export class Membership {
       suspicion.accusers.clear();
     }
     if (this.#incarnation > 0) this.#gossipSelfAlive();
-    this.#scheduleProbe(this.#nowUs + this.#random.below(INTERVAL_US));
+    this.#scheduleProbe(this.#nowUs + this.#random.below(PROBE_INTERVAL_US));
   }
 
   #updateNeighbours(): void {
@@ -193,7 +193,7 @@ export class Membership {
     const isSame = neighbours.join() === this.#neighbours.join();
     if (isSame) return;
     this.#neighbours = neighbours;
-    this.#gossip.setNeighbours(neighbours);
+    this.#gossipQueue.setNeighbours(neighbours);
     for (const host of this.#digestMismatches.keys()) {
       if (!neighbours.includes(host)) this.#digestMismatches.delete(host);
     }
@@ -205,25 +205,25 @@ export class Membership {
    */
   #greet(peer: string): void {
     this.#send(peer, { type: 'ping', sequence: 0, origin: null }, this.#suspicionsAbout(peer));
-    if (!this.#hasTable) this.#sendTable(peer, true);
+    if (!this.#hasReceivedMemberTable) this.#sendTable(peer, true);
   }
 
   // ---- probing ----------------------------------------------------------------------------------
 
   get #intervalUs(): number {
-    return INTERVAL_US * (this.#localHealthScore + 1);
+    return PROBE_INTERVAL_US * (this.#localHealthScore + 1);
   }
 
   #scheduleProbe(atUs: number): void {
-    this.#probeAtUs = atUs;
+    this.#probeTimerDueUs = atUs;
     this.#effects.push({ type: 'setTimer', timer: 'probe', atUs });
   }
 
   #onProbeTimer(): void {
-    const lateUs = this.#nowUs - this.#probeAtUs;
-    if (lateUs > INTERVAL_US / 2) this.#onLateTimer(lateUs);
-    const probe = this.#probe;
-    const step = PROBE_STEPS[probe?.step ?? 0];
+    const timerDelayUs = this.#nowUs - this.#probeTimerDueUs;
+    if (timerDelayUs > PROBE_INTERVAL_US / 2) this.#onLateTimer(timerDelayUs);
+    const probe = this.#currentProbe;
+    const step = PROBE_STEPS[probe?.nextStepIndex ?? 0];
     if (probe !== null && step !== undefined && !probe.isAnswered) return this.#sendProbe(probe);
     if (probe !== null) this.#concludeProbe(probe);
     this.#declareDeaths();
@@ -234,11 +234,11 @@ export class Membership {
    * Handles a timer that fired very late because this process was stalled. Replies may be waiting
    * unread, so the current probe is dropped and the suspicion timeouts are extended.
    */
-  #onLateTimer(lateUs: number): void {
+  #onLateTimer(timerDelayUs: number): void {
     this.#adjustLocalHealth(1);
-    this.#probe = null;
-    this.#lastContactUs = Math.min(this.#nowUs, this.#lastContactUs + lateUs);
-    for (const suspicion of this.#members.suspicions.values()) suspicion.sinceUs += lateUs;
+    this.#currentProbe = null;
+    this.#lastContactUs = Math.min(this.#nowUs, this.#lastContactUs + timerDelayUs);
+    for (const suspicion of this.#members.suspicions.values()) suspicion.sinceUs += timerDelayUs;
   }
 
   #beginProbe(): void {
@@ -250,46 +250,48 @@ export class Membership {
       target = this.#probeOrder.next();
     }
     if (target === null || this.#members.isDead(target)) {
-      this.#probe = null;
+      this.#currentProbe = null;
       return this.#scheduleProbe(this.#nowUs + intervalUs);
     }
-    this.#sequence += 1;
+    this.#lastProbeSequence += 1;
     const probe: Probe = {
       target,
-      sequence: this.#sequence,
+      sequence: this.#lastProbeSequence,
       startedUs: this.#nowUs,
       intervalUs,
       helpers: null,
-      step: 0,
+      nextStepIndex: 0,
       isAnswered: false,
       hasHelperAcked: false,
     };
-    this.#probe = probe;
+    this.#currentProbe = probe;
     this.#sendProbe(probe);
   }
 
   #helpersFor(target: string): readonly string[] {
     const isDead = (host: string): boolean => this.#members.isDead(host);
     const known = this.#rings.neighboursOf(target, isDead);
-    const both = known.filter((host) => this.#neighbours.includes(host) && !isDead(host));
+    const sharedNeighbours = known.filter(
+      (host) => this.#neighbours.includes(host) && !isDead(host),
+    );
     const helpers: string[] = [];
-    while (helpers.length < INDIRECT_PROBE_HELPERS && both.length > 0) {
-      helpers.push(...both.splice(this.#random.below(both.length), 1));
+    while (helpers.length < INDIRECT_PROBE_HELPERS && sharedNeighbours.length > 0) {
+      helpers.push(...sharedNeighbours.splice(this.#random.below(sharedNeighbours.length), 1));
     }
     return helpers;
   }
 
   #sendProbe(probe: Probe): void {
     const { target, sequence, startedUs, intervalUs } = probe;
-    if (PROBE_STEPS[probe.step]?.by === 'self') {
+    if (PROBE_STEPS[probe.nextStepIndex]?.sentBy === 'self') {
       this.#send(target, { type: 'ping', sequence, origin: null }, this.#suspicionsAbout(target));
     } else {
       probe.helpers ??= this.#helpersFor(target);
       for (const helper of probe.helpers)
         this.#send(helper, { type: 'ask', sequence, member: target });
     }
-    probe.step += 1;
-    const { share } = PROBE_STEPS[probe.step] ?? { share: 1 };
+    probe.nextStepIndex += 1;
+    const { share } = PROBE_STEPS[probe.nextStepIndex] ?? { share: 1 };
     this.#scheduleProbe(startedUs + Math.round(share * intervalUs));
   }
 
@@ -297,7 +299,7 @@ export class Membership {
     if (isAnswered) {
       this.#adjustLocalHealth(-1);
       this.#peersWithFailedProbe.delete(target);
-      if (!this.#hasTable) this.#sendTable(target, true);
+      if (!this.#hasReceivedMemberTable) this.#sendTable(target, true);
       return;
     }
     if (!hasHelperAcked) this.#adjustLocalHealth(1);
@@ -318,8 +320,8 @@ export class Membership {
     if (this.#nowUs - this.#lastContactUs > ISOLATED_AFTER_INTERVALS * this.#intervalUs) return;
     for (const [member, { sinceUs, accusers }] of [...this.#members.suspicions]) {
       if (!accusers.has(this.#self)) continue;
-      const waitUs = suspicionTimeoutUs(this.#rings.hosts.size, accusers.size, this.#intervalUs);
-      if (this.#nowUs - sinceUs < waitUs) continue;
+      const timeoutUs = suspicionTimeoutUs(this.#rings.hosts.size, accusers.size, this.#intervalUs);
+      if (this.#nowUs - sinceUs < timeoutUs) continue;
       this.#applyStatement(this.#statementAbout(member, 'dead'), null);
     }
   }
@@ -339,7 +341,7 @@ export class Membership {
     this.#applyStatement({ member: from, health: 'alive', incarnation, proof }, from);
     const isTable = message.type === 'table';
     for (const statement of message.statements) {
-      this.#gossip.dropKnownUpdate(from, statement);
+      this.#gossipQueue.dropKnownUpdate(from, statement);
       this.#applyStatement(isTable ? this.#downgradeToSuspect(statement) : statement, from);
     }
     if (message.digest === this.digest) this.#peersWithSameDigest.add(from);
@@ -361,10 +363,11 @@ export class Membership {
         );
       }
       case 'asked':
-        if (message.sequence === this.#probe?.sequence) this.#probe.hasHelperAcked = true;
+        if (message.sequence === this.#currentProbe?.sequence)
+          this.#currentProbe.hasHelperAcked = true;
         return;
       case 'table':
-        this.#hasTable = true;
+        this.#hasReceivedMemberTable = true;
         if (message.wantsAnswer) this.#sendTable(from, false);
         return;
       case 'news':
@@ -383,7 +386,7 @@ export class Membership {
         this.#statementAbout(from, 'alive'),
       ]);
     }
-    const probe = this.#probe;
+    const probe = this.#currentProbe;
     if (probe === null || probe.sequence !== sequence || probe.isAnswered) return;
     probe.isAnswered = true;
     this.#scheduleProbe(Math.max(this.#nowUs, probe.startedUs + probe.intervalUs));
@@ -393,7 +396,7 @@ export class Membership {
    * Our record that `host` is suspect or dead, if any. It is attached to messages to `host`, so
    * that a live host can refute it.
    */
-  #suspicionsAbout(host: string): readonly Statement[] {
+  #suspicionsAbout(host: string): readonly MemberUpdate[] {
     const { health, suspicion } = this.#members.get(host);
     if (health === 'alive') return [];
     const [accuser] = suspicion?.accusers ?? [];
@@ -406,16 +409,20 @@ export class Membership {
    * Treats a peer's claim that a member is `dead` as only `suspect`, until the member has had time
    * to refute it. Used for a peer's full member table, since that peer may have been partitioned.
    */
-  #downgradeToSuspect(statement: Statement): Statement {
+  #downgradeToSuspect(statement: MemberUpdate): MemberUpdate {
     const { member, health } = statement;
     if (health !== 'dead' || member === this.#self) return statement;
     const { suspicion } = this.#members.get(member);
-    const waitUs = suspicionTimeoutUs(this.#rings.hosts.size, 1 + CONFIRMATIONS, this.#intervalUs);
-    const hadTime = suspicion !== null && this.#nowUs - suspicion.sinceUs >= waitUs;
-    return hadTime ? statement : { ...statement, health: 'suspect' };
+    const timeoutUs = suspicionTimeoutUs(
+      this.#rings.hosts.size,
+      1 + SUSPICION_CONFIRMATIONS,
+      this.#intervalUs,
+    );
+    const hadTimeToRefute = suspicion !== null && this.#nowUs - suspicion.sinceUs >= timeoutUs;
+    return hadTimeToRefute ? statement : { ...statement, health: 'suspect' };
   }
 
-  #applyStatement(statement: Statement, from: string | null): void {
+  #applyStatement(statement: MemberUpdate, from: string | null): void {
     const { member, health, incarnation, accuser } = statement;
     if (member === this.#self) return this.#refute(statement);
     if (!this.#rings.hosts.has(member)) return;
@@ -425,9 +432,9 @@ export class Membership {
       if (isSame && known.incarnation === incarnation) this.#confirmSuspicion(statement, from);
       return;
     }
-    const isRaised = incarnation > known.incarnation;
-    if (isRaised && !isProven(this.#notary, statement)) return;
-    const { proof } = isRaised ? statement : known;
+    const isIncarnationRaised = incarnation > known.incarnation;
+    if (isIncarnationRaised && !hasValidIncarnationProof(this.#notary, statement)) return;
+    const { proof } = isIncarnationRaised ? statement : known;
     const accusers = new Set(accuser === undefined ? [] : [accuser]);
     const suspicion = health === 'suspect' ? { sinceUs: this.#nowUs, accusers } : null;
     this.#members.set(member, { health, incarnation, proof, suspicion });
@@ -439,25 +446,26 @@ export class Membership {
     if (health === 'dead' || known.health === 'dead') this.#updateNeighbours();
   }
 
-  #confirmSuspicion(statement: Statement, from: string | null): void {
+  #confirmSuspicion(statement: MemberUpdate, from: string | null): void {
     const { member, accuser } = statement;
     const accusers = this.#members.suspicions.get(member)?.accusers;
     if (accuser === undefined || accusers === undefined || accusers.has(accuser)) return;
-    const isNeeded = accusers.size <= CONFIRMATIONS;
+    const needsMoreAccusers = accusers.size <= SUSPICION_CONFIRMATIONS;
     // Always record our own accusation, because only an accuser may declare the member dead.
-    if (isNeeded || accuser === this.#self) accusers.add(accuser);
-    if (isNeeded) this.#queueGossip(statement, from);
+    if (needsMoreAccusers || accuser === this.#self) accusers.add(accuser);
+    if (needsMoreAccusers) this.#queueGossip(statement, from);
   }
 
   /**
    * Refutes a claim that this host is suspect or dead, or has a higher incarnation than it knows
    * of.
    */
-  #refute(statement: Statement): void {
+  #refute(statement: MemberUpdate): void {
     const { health, incarnation } = statement;
     if (incarnation < this.#incarnation) return;
     if (health === 'alive' && incarnation === this.#incarnation) return;
-    if (incarnation > this.#incarnation && !isProven(this.#notary, statement)) return;
+    if (incarnation > this.#incarnation && !hasValidIncarnationProof(this.#notary, statement))
+      return;
     this.#setOwnIncarnation(incarnation + 1);
     if (health !== 'alive') this.#adjustLocalHealth(1);
     this.#gossipSelfAlive();
@@ -469,22 +477,22 @@ export class Membership {
     this.#queueGossip(this.#statementAbout(this.#self, 'alive'), null);
   }
 
-  #queueGossip(statement: Statement, receivedFrom: string | null): void {
+  #queueGossip(statement: MemberUpdate, receivedFrom: string | null): void {
     // Attach the member's signature from our own table, which we have verified, and not the one
     // that came with the statement.
     const { proof } = this.#members.get(statement.member);
-    this.#gossip.add({ ...statement, proof }, receivedFrom);
-    if (this.#isGossipScheduled || this.#gossip.isEmpty) return;
+    this.#gossipQueue.add({ ...statement, proof }, receivedFrom);
+    if (this.#isGossipScheduled || this.#gossipQueue.isEmpty) return;
     this.#isGossipScheduled = true;
     const atUs = this.#nowUs + GOSSIP_INTERVAL_US;
     this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
   }
 
   #sendGossip(): void {
-    for (const [neighbour, statements] of this.#gossip.take()) {
+    for (const [neighbour, statements] of this.#gossipQueue.take()) {
       this.#send(neighbour, { type: 'news' }, statements);
     }
-    this.#isGossipScheduled = !this.#gossip.isEmpty;
+    this.#isGossipScheduled = !this.#gossipQueue.isEmpty;
     const atUs = this.#nowUs + GOSSIP_INTERVAL_US;
     if (this.#isGossipScheduled) this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
   }
@@ -493,15 +501,15 @@ export class Membership {
   #compareDigest(peer: string, peerDigest: number): void {
     const localDigest = this.#members.digest;
     if (localDigest === peerDigest) return void this.#digestMismatches.delete(peer);
-    const seen = this.#digestMismatches.get(peer);
-    if (seen?.localDigest !== localDigest || seen.peerDigest !== peerDigest) {
+    const earlierMismatch = this.#digestMismatches.get(peer);
+    if (earlierMismatch?.localDigest !== localDigest || earlierMismatch.peerDigest !== peerDigest) {
       if (this.#neighbours.includes(peer)) {
         this.#digestMismatches.set(peer, { localDigest, peerDigest, atUs: this.#nowUs });
       }
       return;
     }
-    if (this.#nowUs - seen.atUs < DIGEST_MISMATCH_GRACE_US) return;
-    if (this.#nowUs - this.#lastTableRequestUs < TABLE_EVERY_US) return;
+    if (this.#nowUs - earlierMismatch.atUs < DIGEST_MISMATCH_GRACE_US) return;
+    if (this.#nowUs - this.#lastTableRequestUs < TABLE_REQUEST_INTERVAL_US) return;
     this.#digestMismatches.delete(peer);
     this.#sendTable(peer, true);
   }
@@ -509,9 +517,9 @@ export class Membership {
   #sendTable(to: string, wantsAnswer: boolean): void {
     if (wantsAnswer) this.#lastTableRequestUs = this.#nowUs;
     const statements = this.#members.statements();
-    for (let at = 0; at === 0 || at < statements.length; at += TABLE_STATEMENTS) {
-      const isLast = at + TABLE_STATEMENTS >= statements.length;
-      const part = statements.slice(at, at + TABLE_STATEMENTS);
+    for (let at = 0; at === 0 || at < statements.length; at += TABLE_UPDATES_PER_MESSAGE) {
+      const isLast = at + TABLE_UPDATES_PER_MESSAGE >= statements.length;
+      const part = statements.slice(at, at + TABLE_UPDATES_PER_MESSAGE);
       this.#send(to, { type: 'table', wantsAnswer: wantsAnswer && isLast }, part);
     }
   }
@@ -519,11 +527,11 @@ export class Membership {
   #send(
     to: string,
     body: MessageBody<MembershipMessage>,
-    statements: readonly Statement[] = [],
+    statements: readonly MemberUpdate[] = [],
   ): void {
     const proof = this.#peersWithSameDigest.has(to) ? null : this.#members.get(this.#self).proof;
-    const head = { incarnation: this.#incarnation, proof, digest: this.digest, statements };
+    const header = { incarnation: this.#incarnation, proof, digest: this.digest, statements };
     // `Object.assign` is used because it is faster in V8 than spreading both objects.
-    this.#effects.push({ type: 'send', to, message: Object.assign(head, body) });
+    this.#effects.push({ type: 'send', to, message: Object.assign(header, body) });
   }
 }

@@ -18,6 +18,6 @@ export function nameHash(host: string, salt: number): number {
  * Hashes a host name together with a safe integer. Hosts compare their per-host tables through
  * checksums that are sums of these hashes.
  */
-export function countHash(host: string, count: number): number {
+export function hashNameAndCount(host: string, count: number): number {
   return nameHash(host, nameHash(host, Math.floor(count / 2 ** 32)) ^ count);
 }

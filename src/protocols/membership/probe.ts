@@ -5,13 +5,16 @@
  */
 import type { RandomStream } from '../../ports/random.ts';
 
-export const PROBE_STEPS: readonly { readonly share: number; readonly by: 'self' | 'helpers' }[] = [
-  { share: 0, by: 'self' },
-  { share: 0.12, by: 'self' },
-  { share: 0.24, by: 'self' },
-  { share: 0.4, by: 'helpers' },
-  { share: 0.55, by: 'helpers' },
-  { share: 0.7, by: 'helpers' },
+export const PROBE_STEPS: readonly {
+  readonly share: number;
+  readonly sentBy: 'self' | 'helpers';
+}[] = [
+  { share: 0, sentBy: 'self' },
+  { share: 0.12, sentBy: 'self' },
+  { share: 0.24, sentBy: 'self' },
+  { share: 0.4, sentBy: 'helpers' },
+  { share: 0.55, sentBy: 'helpers' },
+  { share: 0.7, sentBy: 'helpers' },
 ];
 
 export interface Probe {
@@ -22,7 +25,7 @@ export interface Probe {
   /** The peers asked to ping the probed host for us. Null until the direct pings have failed. */
   helpers: readonly string[] | null;
   /** The next step in {@link PROBE_STEPS}. */
-  step: number;
+  nextStepIndex: number;
   isAnswered: boolean;
   /**
    * A peer acknowledged our request for an indirect ping, which shows that our own network works.
@@ -33,11 +36,11 @@ export interface Probe {
 /**
  * Picks probe targets round-robin, in a new random order each round, so probes do not synchronize.
  */
-export class ProbeOrder {
+export class ProbeTargetPicker {
   readonly #random: RandomStream;
   #hosts: readonly string[] = [];
   #remainingHosts: string[] = [];
-  readonly #urgent = new Set<string>();
+  readonly #prioritizedHosts = new Set<string>();
 
   constructor(random: RandomStream) {
     this.#random = random;
@@ -47,17 +50,18 @@ export class ProbeOrder {
     this.#hosts = hosts;
     const isTarget = (host: string): boolean => hosts.includes(host);
     this.#remainingHosts = this.#remainingHosts.filter(isTarget);
-    for (const host of this.#urgent) if (!isTarget(host)) this.#urgent.delete(host);
+    for (const host of this.#prioritizedHosts)
+      if (!isTarget(host)) this.#prioritizedHosts.delete(host);
   }
 
   /** Probes `host` next, ahead of its turn. Ignored if it is not one of our probe targets. */
   prioritize(host: string): void {
-    if (this.#hosts.includes(host)) this.#urgent.add(host);
+    if (this.#hosts.includes(host)) this.#prioritizedHosts.add(host);
   }
 
   next(): string | null {
-    for (const host of this.#urgent) {
-      this.#urgent.delete(host);
+    for (const host of this.#prioritizedHosts) {
+      this.#prioritizedHosts.delete(host);
       return host;
     }
     if (this.#remainingHosts.length === 0) this.#remainingHosts = [...this.#hosts];

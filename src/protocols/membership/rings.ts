@@ -8,22 +8,22 @@
 import { nameHash } from './name-hash.ts';
 
 const PROBED_HOSTS_PER_SIDE = 3;
-const SHORTCUT_RINGS = [1, 2, 3] as const;
+const SHORTCUT_RING_SALTS = [1, 2, 3] as const;
 
 interface Ring {
-  readonly order: readonly string[];
-  readonly places: ReadonlyMap<string, number>;
+  readonly orderedHosts: readonly string[];
+  readonly indexByHost: ReadonlyMap<string, number>;
 }
 
-export class Rings {
+export class GossipRings {
   readonly hosts: ReadonlySet<string>;
   readonly #primaryRing: Ring;
-  readonly #shortcuts: readonly Ring[];
+  readonly #shortcutRings: readonly Ring[];
 
   constructor(hosts: Iterable<string>) {
     this.hosts = new Set(hosts);
-    this.#primaryRing = ringOf(this.hosts, 0);
-    this.#shortcuts = SHORTCUT_RINGS.map((number) => ringOf(this.hosts, number));
+    this.#primaryRing = buildRing(this.hosts, 0);
+    this.#shortcutRings = SHORTCUT_RING_SALTS.map((salt) => buildRing(this.hosts, salt));
   }
 
   /**
@@ -36,38 +36,40 @@ export class Rings {
 
   /** All neighbours of `host`, including those that it probes. */
   neighboursOf(host: string, isDead: (host: string) => boolean): readonly string[] {
-    const far = this.#shortcuts.flatMap((ring) => nearestOnRing(ring, host, 1, isDead));
-    return [...new Set([...this.probeTargetsOf(host, isDead), ...far])];
+    const shortcutNeighbours = this.#shortcutRings.flatMap((ring) =>
+      nearestOnRing(ring, host, 1, isDead),
+    );
+    return [...new Set([...this.probeTargetsOf(host, isDead), ...shortcutNeighbours])];
   }
 }
 
-function ringOf(hosts: ReadonlySet<string>, number: number): Ring {
-  const placed = [...hosts].map((host) => ({ host, at: nameHash(host, number) }));
-  placed.sort((a, b) => a.at - b.at || (a.host < b.host ? -1 : 1));
-  const order = placed.map(({ host }) => host);
-  return { order, places: new Map(order.map((host, at) => [host, at])) };
+function buildRing(hosts: ReadonlySet<string>, salt: number): Ring {
+  const hashedHosts = [...hosts].map((host) => ({ host, at: nameHash(host, salt) }));
+  hashedHosts.sort((a, b) => a.at - b.at || (a.host < b.host ? -1 : 1));
+  const order = hashedHosts.map(({ host }) => host);
+  return { orderedHosts: order, indexByHost: new Map(order.map((host, at) => [host, at])) };
 }
 
 function nearestOnRing(
-  { order, places }: Ring,
+  { orderedHosts, indexByHost }: Ring,
   host: string,
-  reach: number,
+  hostsPerSide: number,
   isDead: (host: string) => boolean,
 ): readonly string[] {
-  const start = places.get(host);
+  const start = indexByHost.get(host);
   if (start === undefined) return [];
-  const found: string[] = [];
+  const nearestHosts: string[] = [];
   for (const direction of [1, -1]) {
-    let living = 0;
-    for (let step = 1; step < order.length && living < reach; step += 1) {
-      const other = order[
-        (start + direction * step + order.length * step) % order.length
+    let liveCount = 0;
+    for (let step = 1; step < orderedHosts.length && liveCount < hostsPerSide; step += 1) {
+      const other = orderedHosts[
+        (start + direction * step + orderedHosts.length * step) % orderedHosts.length
       ] as string;
-      const dead = isDead(other);
-      if (!dead) living += 1;
+      const isOtherDead = isDead(other);
+      if (!isOtherDead) liveCount += 1;
       // Of a long run of dead hosts, probing the first few is enough to notice when they return.
-      if (!dead || step <= reach) found.push(other);
+      if (!isOtherDead || step <= hostsPerSide) nearestHosts.push(other);
     }
   }
-  return found.filter((other) => other !== host);
+  return nearestHosts.filter((other) => other !== host);
 }

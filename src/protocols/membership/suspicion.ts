@@ -9,20 +9,24 @@ export interface Suspicion {
 }
 
 /** The timeout reaches its minimum with this many confirmations, not counting the first accuser. */
-export const CONFIRMATIONS = 2;
+export const SUSPICION_CONFIRMATIONS = 2;
 
 const MIN_TIMEOUT_FACTOR = 4;
 const MAX_TIMEOUT_FACTOR = 6;
 
 /**
- * Lifeguard's formula (Dadgar, Phillips, Currey: arXiv 1707.00788). `hosts` is the cluster size.
+ * Lifeguard's formula (Dadgar, Phillips, Currey: arXiv 1707.00788). `hostCount` is the cluster size.
  */
-export function suspicionTimeoutUs(hosts: number, accusers: number, intervalUs: number): number {
-  const least = MIN_TIMEOUT_FACTOR * Math.max(1, Math.log10(hosts)) * intervalUs;
-  const requiredConfirmations = Math.min(CONFIRMATIONS, Math.max(0, hosts - 2));
-  const confirmed = Math.max(0, accusers - 1);
-  if (confirmed >= requiredConfirmations) return Math.ceil(least);
-  const most = MAX_TIMEOUT_FACTOR * least;
-  const share = Math.log(confirmed + 1) / Math.log(requiredConfirmations + 1);
-  return Math.ceil(most - (most - least) * share);
+export function suspicionTimeoutUs(
+  hostCount: number,
+  accuserCount: number,
+  intervalUs: number,
+): number {
+  const minTimeoutUs = MIN_TIMEOUT_FACTOR * Math.max(1, Math.log10(hostCount)) * intervalUs;
+  const requiredConfirmations = Math.min(SUSPICION_CONFIRMATIONS, Math.max(0, hostCount - 2));
+  const confirmationCount = Math.max(0, accuserCount - 1);
+  if (confirmationCount >= requiredConfirmations) return Math.ceil(minTimeoutUs);
+  const maxTimeoutUs = MAX_TIMEOUT_FACTOR * minTimeoutUs;
+  const confirmedFraction = Math.log(confirmationCount + 1) / Math.log(requiredConfirmations + 1);
+  return Math.ceil(maxTimeoutUs - (maxTimeoutUs - minTimeoutUs) * confirmedFraction);
 }

@@ -1,6 +1,6 @@
 /** The updates, messages, inputs and effects of the SWIM core. */
 import type { HostHealth } from '../../ports/group/group.ts';
-import type { Rings } from './rings.ts';
+import type { GossipRings } from './rings.ts';
 
 export type Health = HostHealth;
 
@@ -8,7 +8,7 @@ export type Health = HostHealth;
  * A SWIM update about one host. Only the host itself raises its incarnation, to refute a suspicion.
  * The update with the higher incarnation wins. At equal incarnations, the worse health wins.
  */
-export interface Statement {
+export interface MemberUpdate {
   readonly member: string;
   readonly health: Health;
   readonly incarnation: number;
@@ -28,7 +28,7 @@ export type MembershipMessage = {
    * differs.
    */
   readonly digest: number;
-  readonly statements: readonly Statement[];
+  readonly statements: readonly MemberUpdate[];
 } & (
   | (ProbeFields & { readonly type: 'ping' })
   | (ProbeFields & { readonly type: 'ack' })
@@ -55,7 +55,7 @@ interface ProbeFields {
 export type MembershipInput = {
   readonly nowUs: number;
 } & ( // `hosts`: all hosts of the cluster, according to the log.
-  | { readonly type: 'hosts'; readonly rings: Rings }
+  | { readonly type: 'hosts'; readonly rings: GossipRings }
   | { readonly type: 'heard'; readonly from: string; readonly message: MembershipMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
   /** This host's certificate was renewed, so it must sign a new incarnation. */

@@ -10,15 +10,15 @@ import { Phases, type Transitions } from '../phases.ts';
 import { type Refusal, refusal } from './refusal.ts';
 import { SendQueue } from './send-queue.ts';
 import {
+  ACTOR_NAME_LENGTH_MAX,
   type Answer,
   type ChannelEffect,
   type ChannelInput,
-  NAME_LENGTH_MAX,
-  QUEUE_BOUNDS,
-  type Subject,
-  TELL,
+  type MessageHeader,
+  QUEUE_BOUNDS_TEXT,
+  TELL_ASK_ID,
 } from './types.ts';
-import { Window } from './window.ts';
+import { FlowControlWindow } from './window.ts';
 
 /** `older`: the peer's release has no actors. `broken`: the peer sent a frame that makes no sense. */
 type Phase = 'down' | 'up' | 'older' | 'broken';
@@ -30,31 +30,43 @@ const TRANSITIONS: Transitions<Phase> = {
   broken: ['down'],
 };
 
-export const TICK_US = 1_000_000;
+export const CHANNEL_TICK_US = 1_000_000;
 /** How long a message waits for a link. The longest pause between two dials is half of that. */
 const LINK_WAIT_TICKS = 10;
 
 const { Kind } = dwcp.ActorRecord;
-const QUEUE_FULL = refusal('ERR_DWCP_LIMIT', `the send queue is full (${QUEUE_BOUNDS})`);
-const NO_CAPACITY_FOR_REPLY = refusal(
+const QUEUE_FULL_REFUSAL = refusal(
   'ERR_DWCP_LIMIT',
-  `it was handled, but for its reply ${QUEUE_FULL.why}`,
+  `the send queue is full (${QUEUE_BOUNDS_TEXT})`,
 );
-const NO_LINK = refusal('ERR_DWCP_PEER_UNREACHABLE', `no link came up in ${LINK_WAIT_TICKS} s`);
-export const NO_HOST: Refusal = refusal('ERR_DWCP_PEER_UNKNOWN', 'this host knows no such peer');
-const LINK_LOST = refusal('ERR_DWCP_PEER_UNREACHABLE', 'the link broke; it may have been handled');
-const PEER_TOO_OLD = refusal(
+const REPLY_QUEUE_FULL_REFUSAL = refusal(
+  'ERR_DWCP_LIMIT',
+  `it was handled, but for its reply ${QUEUE_FULL_REFUSAL.why}`,
+);
+const NO_LINK_REFUSAL = refusal(
+  'ERR_DWCP_PEER_UNREACHABLE',
+  `no link came up in ${LINK_WAIT_TICKS} s`,
+);
+export const UNKNOWN_PEER_REFUSAL: Refusal = refusal(
+  'ERR_DWCP_PEER_UNKNOWN',
+  'this host knows no such peer',
+);
+const LINK_LOST_REFUSAL = refusal(
+  'ERR_DWCP_PEER_UNREACHABLE',
+  'the link broke; it may have been handled',
+);
+const PEER_TOO_OLD_REFUSAL = refusal(
   'ERR_DWCP_FEATURE',
   'that host runs an older release of dwcp, without actors',
 );
-const MALFORMED_FRAME = refusal('ERR_DWCP_PROTOCOL', 'that host sent a malformed frame');
+const MALFORMED_FRAME_REFUSAL = refusal('ERR_DWCP_PROTOCOL', 'that host sent a malformed frame');
 
 export class ActorChannel {
   readonly #phase = new Phases<Phase>('an actor channel', TRANSITIONS, 'down');
   readonly #queue = new SendQueue();
-  #window = new Window();
-  #session = 0;
-  #tick = 0;
+  #window = new FlowControlWindow();
+  #sessionNumber = 0;
+  #tickCount = 0;
 
   /** Something is queued. */
   get isWaiting(): boolean {
@@ -77,7 +89,7 @@ export class ActorChannel {
       case 'send':
         return this.#send(input.subject, input.payload);
       case 'answer':
-        if (this.#phase.is('up') && input.session === this.#session) {
+        if (this.#phase.is('up') && input.session === this.#sessionNumber) {
           this.#answer(input.subject, input.answer);
         }
         return [];
@@ -86,53 +98,71 @@ export class ActorChannel {
       case 'linkUp':
         // A link repeats its reports while the node's mailbox is full.
         if (!this.#phase.is('down')) return [];
-        if (!input.hasActors) return this.#end('older', PEER_TOO_OLD);
+        if (!input.hasActors) return this.#end('older', PEER_TOO_OLD_REFUSAL);
         this.#phase.enter('up');
-        this.#session += 1;
-        this.#window = new Window();
+        this.#sessionNumber += 1;
+        this.#window = new FlowControlWindow();
         return [];
       case 'linkDown':
-        return this.#phase.is('down') ? [] : this.#end('down', LINK_LOST);
+        return this.#phase.is('down') ? [] : this.#end('down', LINK_LOST_REFUSAL);
       case 'noMember':
-        return this.#phase.is('down') ? this.#drop(this.#tick, NO_HOST) : [];
+        return this.#phase.is('down') ? this.#drop(this.#tickCount, UNKNOWN_PEER_REFUSAL) : [];
       case 'tick':
-        this.#tick += 1;
-        return this.#phase.is('down') ? this.#drop(this.#tick - LINK_WAIT_TICKS, NO_LINK) : [];
+        this.#tickCount += 1;
+        return this.#phase.is('down')
+          ? this.#drop(this.#tickCount - LINK_WAIT_TICKS, NO_LINK_REFUSAL)
+          : [];
     }
   }
 
-  #send(subject: Subject, payload: Uint8Array): ChannelEffect[] {
-    if (this.#phase.is('older')) return [{ type: 'answered', subject, answer: PEER_TOO_OLD }];
-    if (this.#phase.is('broken')) return [{ type: 'answered', subject, answer: MALFORMED_FRAME }];
+  #send(subject: MessageHeader, payload: Uint8Array): ChannelEffect[] {
+    if (this.#phase.is('older'))
+      return [{ type: 'answered', subject, answer: PEER_TOO_OLD_REFUSAL }];
+    if (this.#phase.is('broken'))
+      return [{ type: 'answered', subject, answer: MALFORMED_FRAME_REFUSAL }];
     const record = encodeRecord({ ...subject, payload });
-    if (this.#queue.offer({ record, subject, tick: this.#tick })) return [];
-    return [{ type: 'answered', subject, answer: QUEUE_FULL }];
+    if (this.#queue.offer({ record, subject, queuedAtTick: this.#tickCount })) return [];
+    return [{ type: 'answered', subject, answer: QUEUE_FULL_REFUSAL }];
   }
 
-  #answer(subject: Subject, answer: Answer): void {
-    const offer = (fields: dwcp.IActorRecord, share: number): boolean => {
+  #answer(subject: MessageHeader, answer: Answer): void {
+    const tryEnqueue = (fields: dwcp.IActorRecord, capacityFactor: number): boolean => {
       const record = encodeRecord({ actor: subject.actor, ask: subject.ask, ...fields });
-      return this.#queue.offer({ record, subject: null, tick: this.#tick }, share);
+      return this.#queue.offer(
+        { record, subject: null, queuedAtTick: this.#tickCount },
+        capacityFactor,
+      );
     };
     const isReply = answer instanceof Uint8Array;
-    if (isReply && offer({ kind: Kind.REPLY, payload: answer }, 1)) return;
+    if (isReply && tryEnqueue({ kind: Kind.REPLY, payload: answer }, 1)) return;
     // A full queue still has room to refuse an ask, which would otherwise have to time out.
-    const share = subject.ask === TELL ? 1 : 2;
-    offer({ kind: Kind.REFUSAL, ...(isReply ? NO_CAPACITY_FOR_REPLY : answer) }, share);
+    const capacityFactor = subject.ask === TELL_ASK_ID ? 1 : 2;
+    tryEnqueue(
+      { kind: Kind.REFUSAL, ...(isReply ? REPLY_QUEUE_FULL_REFUSAL : answer) },
+      capacityFactor,
+    );
   }
 
   #read(frame: Uint8Array): ChannelEffect[] {
     const records = this.#window.read(frame);
-    if (records === null || records.some(({ actor }) => actor.length > NAME_LENGTH_MAX)) {
-      return this.#end('broken', MALFORMED_FRAME);
+    if (records === null || records.some(({ actor }) => actor.length > ACTOR_NAME_LENGTH_MAX)) {
+      return this.#end('broken', MALFORMED_FRAME_REFUSAL);
     }
     return records.flatMap((record): ChannelEffect[] => {
       const { kind, actor, ask, payload, code, why, role, isPermanent } = record;
       const subject = { actor, ask, ...(role && { role: role as dwcp.ActorRole }) };
       if (kind === Kind.MESSAGE) {
-        return [{ type: 'deliver', session: this.#session, subject, payload: bytesOf(payload) }];
+        return [
+          {
+            type: 'deliver',
+            session: this.#sessionNumber,
+            subject,
+            payload: normalizeEmptyBytes(payload),
+          },
+        ];
       }
-      if (kind === Kind.REPLY) return [{ type: 'answered', subject, answer: bytesOf(payload) }];
+      if (kind === Kind.REPLY)
+        return [{ type: 'answered', subject, answer: normalizeEmptyBytes(payload) }];
       if (kind !== Kind.REFUSAL) return [];
       return [{ type: 'answered', subject, answer: refusal(code, why, isPermanent) }];
     });
@@ -140,7 +170,7 @@ export class ActorChannel {
 
   #end(next: Phase, cause: Refusal): ChannelEffect[] {
     this.#phase.enter(next);
-    return [...this.#drop(this.#tick, cause), { type: 'lost', refusal: cause }];
+    return [...this.#drop(this.#tickCount, cause), { type: 'lost', refusal: cause }];
   }
 
   #drop(untilTick: number, answer: Refusal): ChannelEffect[] {
@@ -155,6 +185,6 @@ function encodeRecord(record: dwcp.IActorRecord): Uint8Array {
 }
 
 /** protobufjs gives an absent `bytes` field as an empty `Array`. */
-function bytesOf(field: Uint8Array): Uint8Array {
+function normalizeEmptyBytes(field: Uint8Array): Uint8Array {
   return field.length === 0 ? new Uint8Array() : field;
 }

@@ -4,7 +4,7 @@
  */
 import { DwcpError } from '../../util/errors.ts';
 
-const HINTS = {
+const HINT_BY_CODE = {
   ERR_DWCP_LIMIT: 'Send fewer or smaller messages. Use node.streams for large data.',
   ERR_DWCP_PROTOCOL: 'Check that both hosts use compatible message types and releases.',
   ERR_DWCP_NO_HANDLER: 'List the actor in the "actors" option of startNode on that host.',
@@ -17,10 +17,10 @@ const HINTS = {
   ERR_DWCP_TIMEOUT: 'No handler has seen the message, so it is safe to send it again.',
 } as const;
 
-const WHY_LENGTH_MAX = 300;
+const REASON_LENGTH_MAX = 300;
 
 export interface Refusal {
-  readonly code: keyof typeof HINTS;
+  readonly code: keyof typeof HINT_BY_CODE;
   readonly why: string;
   /** Repeating the message will not help, whatever the code suggests. */
   readonly isPermanent?: true;
@@ -28,10 +28,12 @@ export interface Refusal {
 
 /** Bounds the text, and takes a code that this release does not know as `ERR_DWCP_PROTOCOL`. */
 export function refusal(code: string, why: string, isPermanent = false): Refusal {
-  const knownCode = Object.hasOwn(HINTS, code) ? (code as Refusal['code']) : 'ERR_DWCP_PROTOCOL';
+  const knownCode = Object.hasOwn(HINT_BY_CODE, code)
+    ? (code as Refusal['code'])
+    : 'ERR_DWCP_PROTOCOL';
   return {
     code: knownCode,
-    why: why.slice(0, WHY_LENGTH_MAX),
+    why: why.slice(0, REASON_LENGTH_MAX),
     ...(isPermanent && { isPermanent }),
   };
 }
@@ -40,7 +42,7 @@ export function refusalError(actor: string, host: string, cause: Refusal): DwcpE
   const { code, why, isPermanent } = cause;
   const message = `a message to actor "${actor}" on ${host} failed: ${why}`;
   return new DwcpError(code, message, {
-    hint: HINTS[code],
+    hint: HINT_BY_CODE[code],
     ...(isPermanent && { isRetryable: false }),
   });
 }

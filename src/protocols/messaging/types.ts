@@ -6,10 +6,10 @@ export const MESSAGE_BYTES_MAX: number = 2 ** 20;
 /** The bounds of an actor's mailbox, and of the queue for one host. */
 export const QUEUE_LENGTH_MAX = 10_000;
 export const QUEUE_BYTES_MAX: number = 16 * 2 ** 20;
-export const QUEUE_BOUNDS: string = `${QUEUE_LENGTH_MAX} messages or ${QUEUE_BYTES_MAX / 2 ** 20} MiB`;
-export const NAME_LENGTH_MAX = 128;
+export const QUEUE_BOUNDS_TEXT: string = `${QUEUE_LENGTH_MAX} messages or ${QUEUE_BYTES_MAX / 2 ** 20} MiB`;
+export const ACTOR_NAME_LENGTH_MAX = 128;
 /** The `ask` of a message that expects no reply. */
-export const TELL = 0;
+export const TELL_ASK_ID = 0;
 
 /** An address that the log resolves to a host, such as the owner of a VM. */
 export interface Role {
@@ -18,7 +18,7 @@ export interface Role {
 }
 
 /** Identifies a message, so that its answer can be matched to it. */
-export interface Subject {
+export interface MessageHeader {
   readonly actor: string;
   readonly ask: number;
   /** Only the host with this role may handle it. Such a tell has a number, as an ask does. */
@@ -29,12 +29,12 @@ export interface Subject {
 export type Answer = Uint8Array | Refusal;
 
 export type ChannelInput =
-  | { readonly type: 'send'; readonly subject: Subject; readonly payload: Uint8Array }
+  | { readonly type: 'send'; readonly subject: MessageHeader; readonly payload: Uint8Array }
   /** Answers a `deliver` effect, whose `session` and `subject` it repeats. */
   | {
       readonly type: 'answer';
       readonly session: number;
-      readonly subject: Subject;
+      readonly subject: MessageHeader;
       readonly answer: Answer;
     }
   | { readonly type: 'linkUp'; readonly hasActors: boolean }
@@ -51,10 +51,10 @@ export type ChannelEffect =
   | {
       readonly type: 'deliver';
       readonly session: number;
-      readonly subject: Subject;
+      readonly subject: MessageHeader;
       readonly payload: Uint8Array;
     }
   /** The answer to one of this host's messages. */
-  | { readonly type: 'answered'; readonly subject: Subject; readonly answer: Answer }
+  | { readonly type: 'answered'; readonly subject: MessageHeader; readonly answer: Answer }
   /** No ask that was sent so far will be answered. */
   | { readonly type: 'lost'; readonly refusal: Refusal };

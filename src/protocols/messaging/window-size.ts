@@ -7,33 +7,34 @@
 export const WINDOW_BYTES_MIN: number = 16 * 1024;
 /** Bounds the one delay that a link causes by slowing down in the middle of a period. */
 export const WINDOW_BYTES_MAX: number = 128 * 1024;
-export const PERIOD_US = 10_000;
+export const MEASUREMENT_PERIOD_US = 10_000;
 
-export class WindowSize {
-  #period = 0;
+export class AdaptiveWindowSize {
+  #periodIndex = 0;
   /** The bytes in flight that were sent before this period. Their credit proves no speed. */
-  #olderBytes = 0;
+  #inFlightFromEarlierPeriods = 0;
   #inFlightBytes = 0;
   /** The bytes that were both sent and credited in this period, and in the one before. */
-  #carriedBytes = 0;
-  #carriedBeforeBytes = 0;
+  #creditedThisPeriodBytes = 0;
+  #creditedLastPeriodBytes = 0;
 
   get inFlightBytes(): number {
     return this.#inFlightBytes;
   }
 
   get bytes(): number {
-    const carriedBytes = Math.max(this.#carriedBytes, this.#carriedBeforeBytes);
-    return Math.min(WINDOW_BYTES_MAX, Math.max(WINDOW_BYTES_MIN, carriedBytes));
+    const creditedBytes = Math.max(this.#creditedThisPeriodBytes, this.#creditedLastPeriodBytes);
+    return Math.min(WINDOW_BYTES_MAX, Math.max(WINDOW_BYTES_MIN, creditedBytes));
   }
 
   advance(nowUs: number): void {
-    const period = Math.floor(nowUs / PERIOD_US);
-    if (period === this.#period) return;
-    this.#carriedBeforeBytes = period === this.#period + 1 ? this.#carriedBytes : 0;
-    this.#carriedBytes = 0;
-    this.#olderBytes = this.#inFlightBytes;
-    this.#period = period;
+    const period = Math.floor(nowUs / MEASUREMENT_PERIOD_US);
+    if (period === this.#periodIndex) return;
+    this.#creditedLastPeriodBytes =
+      period === this.#periodIndex + 1 ? this.#creditedThisPeriodBytes : 0;
+    this.#creditedThisPeriodBytes = 0;
+    this.#inFlightFromEarlierPeriods = this.#inFlightBytes;
+    this.#periodIndex = period;
   }
 
   recordSent(bytes: number): void {
@@ -41,9 +42,9 @@ export class WindowSize {
   }
 
   recordCredit(bytes: number): void {
-    const olderBytes = Math.min(bytes, this.#olderBytes);
-    this.#olderBytes -= olderBytes;
-    this.#carriedBytes += bytes - olderBytes;
+    const olderBytes = Math.min(bytes, this.#inFlightFromEarlierPeriods);
+    this.#inFlightFromEarlierPeriods -= olderBytes;
+    this.#creditedThisPeriodBytes += bytes - olderBytes;
     this.#inFlightBytes -= bytes;
   }
 }

@@ -6,21 +6,21 @@
 import { dwcp } from '#wire';
 import type { SendQueue } from './send-queue.ts';
 import { MESSAGE_BYTES_MAX } from './types.ts';
-import { WINDOW_BYTES_MAX, WINDOW_BYTES_MIN, WindowSize } from './window-size.ts';
+import { AdaptiveWindowSize, WINDOW_BYTES_MAX, WINDOW_BYTES_MIN } from './window-size.ts';
 
 /** With less credit a sender waits, instead of cutting a record into tiny pieces. */
-const CREDIT_MIN = WINDOW_BYTES_MIN / 4;
+const SEND_CREDIT_BYTES_MIN = WINDOW_BYTES_MIN / 4;
 /** Covers the headers of a frame, and bounds the number of frames in a link's mailbox. */
-const FRAME_COST = 128;
+const FRAME_OVERHEAD_BYTES = 128;
 /** Covers the tag and the length of a piece. */
-const PIECE_COST = 4;
+const PIECE_OVERHEAD_BYTES = 4;
 /** A record is a message with an actor's name and a few numbers. */
 const RECORD_BYTES_MAX = MESSAGE_BYTES_MAX + 1024;
 /** Each piece keeps its frame in memory, and only the first and the last of a record are short. */
-const PIECES_MAX = (2 * RECORD_BYTES_MAX) / CREDIT_MIN;
+const PIECES_PER_RECORD_MAX = (2 * RECORD_BYTES_MAX) / SEND_CREDIT_BYTES_MIN;
 
-export class Window {
-  readonly #size = new WindowSize();
+export class FlowControlWindow {
+  readonly #windowSize = new AdaptiveWindowSize();
   /** The cost of the frames that have arrived since credit was last returned. */
   #unreturnedCredit = 0;
   /** The start of a record that the next frame continues. */
@@ -28,7 +28,7 @@ export class Window {
   #partialRecordBytes = 0;
 
   advance(nowUs: number): void {
-    this.#size.advance(nowUs);
+    this.#windowSize.advance(nowUs);
   }
 
   /** Returns the next frame to transmit, or null if none is due. */
@@ -36,20 +36,21 @@ export class Window {
     const pieces: Uint8Array[] = [];
     let isCut = false;
     let availableBytes = this.#availableBytesFor(queue);
-    while (availableBytes > PIECE_COST && !queue.isEmpty) {
-      const cut = queue.takePiece(availableBytes - PIECE_COST);
-      pieces.push(cut.piece);
-      isCut = cut.isCut;
-      availableBytes -= cut.piece.length + PIECE_COST;
+    while (availableBytes > PIECE_OVERHEAD_BYTES && !queue.isEmpty) {
+      const nextPiece = queue.takePiece(availableBytes - PIECE_OVERHEAD_BYTES);
+      pieces.push(nextPiece.piece);
+      isCut = nextPiece.isCut;
+      availableBytes -= nextPiece.piece.length + PIECE_OVERHEAD_BYTES;
     }
     // Credit normally travels with a reply. It gets a frame of its own once the peer may wait for it.
-    if (pieces.length === 0 && WINDOW_BYTES_MIN - this.#unreturnedCredit >= CREDIT_MIN) return null;
+    if (pieces.length === 0 && WINDOW_BYTES_MIN - this.#unreturnedCredit >= SEND_CREDIT_BYTES_MIN)
+      return null;
     const frame = dwcp.ActorFrame.encode({
       credit: this.#unreturnedCredit,
       pieces,
       isCut,
     }).finish();
-    this.#size.recordSent(costOf(pieces));
+    this.#windowSize.recordSent(creditCostOf(pieces));
     this.#unreturnedCredit = 0;
     return frame;
   }
@@ -59,10 +60,10 @@ export class Window {
     if (frame.length > WINDOW_BYTES_MAX) return null;
     try {
       const { credit, pieces, isCut } = dwcp.ActorFrame.decode(frame);
-      if (credit > this.#size.inFlightBytes || pieces.some(({ length }) => length === 0))
+      if (credit > this.#windowSize.inFlightBytes || pieces.some(({ length }) => length === 0))
         return null;
-      this.#size.recordCredit(credit);
-      this.#unreturnedCredit += costOf(pieces);
+      this.#windowSize.recordCredit(credit);
+      this.#unreturnedCredit += creditCostOf(pieces);
       return (
         this.#assemble(pieces, isCut)?.map((record) => dwcp.ActorRecord.decode(record)) ?? null
       );
@@ -73,9 +74,10 @@ export class Window {
 
   #availableBytesFor(queue: SendQueue): number {
     // Only large frames use a grown window, because small ones could fill the link's mailbox.
-    const windowBytes = queue.bytesLeft > WINDOW_BYTES_MIN ? this.#size.bytes : WINDOW_BYTES_MIN;
-    const credit = windowBytes - this.#size.inFlightBytes;
-    return credit >= CREDIT_MIN ? credit - FRAME_COST : 0;
+    const windowBytes =
+      queue.bytesLeft > WINDOW_BYTES_MIN ? this.#windowSize.bytes : WINDOW_BYTES_MIN;
+    const credit = windowBytes - this.#windowSize.inFlightBytes;
+    return credit >= SEND_CREDIT_BYTES_MIN ? credit - FRAME_OVERHEAD_BYTES : 0;
   }
 
   #assemble(pieces: readonly Uint8Array[], isCut: boolean): readonly Uint8Array[] | null {
@@ -83,7 +85,10 @@ export class Window {
     for (const [index, piece] of pieces.entries()) {
       this.#partialRecord.push(piece);
       this.#partialRecordBytes += piece.length;
-      if (this.#partialRecordBytes > RECORD_BYTES_MAX || this.#partialRecord.length > PIECES_MAX)
+      if (
+        this.#partialRecordBytes > RECORD_BYTES_MAX ||
+        this.#partialRecord.length > PIECES_PER_RECORD_MAX
+      )
         return null;
       if (isCut && index === pieces.length - 1) break;
       records.push(
@@ -98,9 +103,12 @@ export class Window {
   }
 }
 
-function costOf(pieces: readonly Uint8Array[]): number {
+function creditCostOf(pieces: readonly Uint8Array[]): number {
   if (pieces.length === 0) return 0;
-  return pieces.reduce((cost, { length }) => cost + length + PIECE_COST, FRAME_COST);
+  return pieces.reduce(
+    (cost, { length }) => cost + length + PIECE_OVERHEAD_BYTES,
+    FRAME_OVERHEAD_BYTES,
+  );
 }
 
 function concatBytes(pieces: readonly Uint8Array[], length: number): Uint8Array {

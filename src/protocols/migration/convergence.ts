@@ -6,8 +6,8 @@
 
 import type { Interval } from '../../ports/placement.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
-import { timeLeftMs } from '../forecast/duration.ts';
-import type { Trend } from './ladder-trend.ts';
+import { estimateTimeLeftMs } from '../forecast/duration.ts';
+import type { DirtyBytesTrend } from './ladder-trend.ts';
 
 export interface ConvergenceInput {
   /** Rounds done so far; the first sends everything. */
@@ -31,7 +31,7 @@ export interface ConvergenceInput {
    * How the number of dirty bytes has developed over the pre-copy rounds, up to the one that just
    * ended.
    */
-  readonly trend: Trend;
+  readonly trend: DirtyBytesTrend;
   /** The hypervisor has paused the VM by itself, so the switchover must follow. */
   readonly stopped: boolean;
 }
@@ -57,7 +57,7 @@ export const STALLED_ROUNDS_MAX = 3;
  * The limit on pre-copy rounds. Without it, a VM whose dirty set shrinks only slightly each round
  * would never finish.
  */
-export const ROUNDS_MAX = 40;
+export const PRECOPY_ROUNDS_MAX = 40;
 /**
  * Once the downtime limit is met, run another round only if it would leave less than this share of
  * the dirty bytes.
@@ -71,79 +71,91 @@ const NEGLIGIBLE_DOWNTIME_MS = 8;
  * of the downtime limit.
  */
 const NEGLIGIBLE_ROUND_SHARE = 0.5;
-const NEGLIGIBLE_SHARE = 0.1;
+const NEGLIGIBLE_LIMIT_SHARE = 0.1;
 /** After this many rounds, stop trying to reduce a downtime that already meets the limit. */
 const OPTIONAL_ROUNDS_MAX = 6;
 
 export function decideConvergence(input: ConvergenceInput): ConvergenceDecision {
   const { trend, remainingBytes, maxDowntimeMs, dirtyBytesPerSec, scanMs = 0 } = input;
-  const rate = measuredRate(input);
-  const sendingMs = downtimeMs(remainingBytes, rate);
+  const rate = measuredBytesPerSec(input);
+  const sendingMs = transferTimeMs(remainingBytes, rate);
   const predictedDowntimeMs = scanMs + sendingMs;
-  const etaMs = timeLeftMs(remainingBytes, rate, dirtyBytesPerSec);
-  const answer = (action: ConvergenceDecision['action'], reason: string): ConvergenceDecision => ({
+  const etaMs = estimateTimeLeftMs(remainingBytes, rate, dirtyBytesPerSec);
+  const decision = (
+    action: ConvergenceDecision['action'],
+    reason: string,
+  ): ConvergenceDecision => ({
     action,
     reason,
     etaMs,
     predictedDowntimeMs,
-    leastDowntimeMs: scanMs + downtimeMs(trend.leastBytes, rate),
+    leastDowntimeMs: scanMs + transferTimeMs(trend.recentMinDirtyBytes, rate),
     scanMs,
   });
-  const rates = `dirty rate ${formatRate(dirtyBytesPerSec)}, transfer rate ${formatRate(rate)}`;
+  const ratesText = `dirty rate ${formatRate(dirtyBytesPerSec)}, transfer rate ${formatRate(rate)}`;
   const remainingText = formatBytes(remainingBytes);
-  if (input.stopped) return answer('stopAndCopy', 'the hypervisor paused the VM by itself');
+  if (input.stopped) return decision('stopAndCopy', 'the hypervisor paused the VM by itself');
   if (predictedDowntimeMs <= maxDowntimeMs) {
-    const isNegligible = sendingMs <= negligibleMs(input);
+    const isNegligible = sendingMs <= negligibleDowntimeMs(input);
     const isRoundWorthwhile =
       dirtyBytesPerSec / rate < EXTRA_ROUND_REMAINING_FRACTION &&
-      !trend.hasGrown &&
+      !trend.hasFailedToShrink &&
       input.round < OPTIONAL_ROUNDS_MAX;
     if (!isNegligible && isRoundWorthwhile) {
-      return answer(
+      return decision(
         'round',
-        `${predictedDowntimeMs} ms of downtime is within the limit, and one more round will reduce it (${rates})`,
+        `${predictedDowntimeMs} ms of downtime is within the limit, and one more round will reduce it (${ratesText})`,
       );
     }
-    if (!isNegligible && trend.isWorthWaiting && input.round < ROUNDS_MAX) {
-      return answer(
+    if (!isNegligible && trend.shouldAwaitDip && input.round < PRECOPY_ROUNDS_MAX) {
+      return decision(
         'round',
-        `${remainingText} left is within the limit, but a recent round left only ${formatBytes(trend.leastBytes)}: waiting for another dip`,
+        `${remainingText} left is within the limit, but a recent round left only ${formatBytes(trend.recentMinDirtyBytes)}: waiting for another dip`,
       );
     }
-    return answer(
+    return decision(
       'stopAndCopy',
-      `${remainingText} left need ${predictedDowntimeMs} ms of downtime, within the limit of ${maxDowntimeMs} ms (${rates})`,
+      `${remainingText} left need ${predictedDowntimeMs} ms of downtime, within the limit of ${maxDowntimeMs} ms (${ratesText})`,
     );
   }
-  const need = `would need ${predictedDowntimeMs} ms of downtime, above the limit of ${maxDowntimeMs} ms (${rates})`;
+  const overLimitText = `would need ${predictedDowntimeMs} ms of downtime, above the limit of ${maxDowntimeMs} ms (${ratesText})`;
   if (scanMs > maxDowntimeMs && sendingMs <= maxDowntimeMs) {
-    return answer(
+    return decision(
       'stalled',
-      `the last dirty page scan alone takes ${scanMs} ms, so ${remainingText} left ${need}`,
+      `the last dirty page scan alone takes ${scanMs} ms, so ${remainingText} left ${overLimitText}`,
     );
   }
   if (trend.stalledRounds >= STALLED_ROUNDS_MAX) {
-    const least = `${trend.stalledRounds} rounds did not get below ${formatBytes(trend.bestBytes)}`;
-    return answer('stalled', `${least}; ${remainingText} left after round ${input.round} ${need}`);
+    const stallText = `${trend.stalledRounds} rounds did not get below ${formatBytes(trend.lastProgressDirtyBytes)}`;
+    return decision(
+      'stalled',
+      `${stallText}; ${remainingText} left after round ${input.round} ${overLimitText}`,
+    );
   }
-  if (input.round >= ROUNDS_MAX) {
-    return answer('stalled', `after ${input.round} rounds the ${remainingText} left ${need}`);
+  if (input.round >= PRECOPY_ROUNDS_MAX) {
+    return decision(
+      'stalled',
+      `after ${input.round} rounds the ${remainingText} left ${overLimitText}`,
+    );
   }
-  return answer('round', `${remainingText} left ${need}`);
+  return decision('round', `${remainingText} left ${overLimitText}`);
 }
 
-function negligibleMs({ emptyRoundMs, maxDowntimeMs }: ConvergenceInput): number {
-  const waiting = Math.min(emptyRoundMs * NEGLIGIBLE_ROUND_SHARE, maxDowntimeMs * NEGLIGIBLE_SHARE);
-  return Math.max(NEGLIGIBLE_DOWNTIME_MS, waiting);
+function negligibleDowntimeMs({ emptyRoundMs, maxDowntimeMs }: ConvergenceInput): number {
+  const latencyBoundMs = Math.min(
+    emptyRoundMs * NEGLIGIBLE_ROUND_SHARE,
+    maxDowntimeMs * NEGLIGIBLE_LIMIT_SHARE,
+  );
+  return Math.max(NEGLIGIBLE_DOWNTIME_MS, latencyBoundMs);
 }
 
-function measuredRate(input: ConvergenceInput): number {
+function measuredBytesPerSec(input: ConvergenceInput): number {
   if (input.elapsedUs <= 0 || input.sentBytes <= 0) return 1;
   const measured = (input.sentBytes / input.elapsedUs) * 1e6;
-  const allowed = input.maxBytesPerSec === 0 ? measured : input.maxBytesPerSec;
-  return Math.max(1, Math.min(measured, allowed));
+  const limitBytesPerSec = input.maxBytesPerSec === 0 ? measured : input.maxBytesPerSec;
+  return Math.max(1, Math.min(measured, limitBytesPerSec));
 }
 
-function downtimeMs(bytes: number, rate: number): number {
+function transferTimeMs(bytes: number, rate: number): number {
   return bytes === 0 ? 0 : Math.ceil((bytes / rate) * 1000);
 }

@@ -15,7 +15,7 @@ export interface GovernorSample {
 /** A sample with fewer bytes is too small to measure the CPU cost per byte. */
 const SAMPLE_BYTES_MIN = 2 ** 20;
 /** The lowest limit in bytes per second, so that a migration still ends. */
-const RATE_MIN = 2 ** 20;
+const LIMIT_BYTES_PER_SEC_MIN = 2 ** 20;
 /**
  * The weight of the newest sample in the moving average of CPU time per byte. That cost changes
  * during a migration, but a single sample may be an outlier.
@@ -23,12 +23,12 @@ const RATE_MIN = 2 ** 20;
 const NEWEST_SAMPLE_WEIGHT = 0.4;
 
 export class CpuGovernor {
-  readonly #cpuUsPerSec: number;
+  readonly #cpuBudgetUsPerSec: number;
   #cpuUsPerByte: number | null = null;
 
   constructor(maxCpuPercent: number) {
     assert(maxCpuPercent > 0, 'the CPU limit must be positive');
-    this.#cpuUsPerSec = maxCpuPercent * 10_000;
+    this.#cpuBudgetUsPerSec = maxCpuPercent * 10_000;
   }
 
   /**
@@ -37,11 +37,15 @@ export class CpuGovernor {
    */
   step(sample: GovernorSample): number {
     if (sample.sentBytes >= SAMPLE_BYTES_MIN && sample.elapsedUs > 0) {
-      const cost = sample.cpuUs / sample.sentBytes;
-      const before = this.#cpuUsPerByte ?? cost;
-      this.#cpuUsPerByte = before + (cost - before) * NEWEST_SAMPLE_WEIGHT;
+      const sampleUsPerByte = sample.cpuUs / sample.sentBytes;
+      const previousUsPerByte = this.#cpuUsPerByte ?? sampleUsPerByte;
+      this.#cpuUsPerByte =
+        previousUsPerByte + (sampleUsPerByte - previousUsPerByte) * NEWEST_SAMPLE_WEIGHT;
     }
     if (this.#cpuUsPerByte === null || this.#cpuUsPerByte === 0) return 0;
-    return Math.max(RATE_MIN, Math.round(this.#cpuUsPerSec / this.#cpuUsPerByte));
+    return Math.max(
+      LIMIT_BYTES_PER_SEC_MIN,
+      Math.round(this.#cpuBudgetUsPerSec / this.#cpuUsPerByte),
+    );
   }
 }

@@ -12,7 +12,7 @@
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import {
-  load,
+  beginLoadingVm,
   onEmbedderAnswer,
   onIncomingPrepared,
   onLoadDone,
@@ -20,28 +20,33 @@ import {
   onProcessStarted,
   onRecheckDone,
   onStartProgress,
-  prepare,
-  recheck,
+  prepareIncomingVm,
+  recheckAdmission,
 } from './destination/arrival.ts';
 import {
-  answerQuery,
   onArrivalRecordStored,
   onCommandApplied,
   onGuestRecordStored,
   onResumeDone,
   onSourceFrozen,
-  proposeAgain,
-  restore,
+  reportResumeOutcome,
+  restoreArrivedVm,
+  retryProposal,
   retryTakeover,
 } from './destination/commit.ts';
-import { compare, onDigestBlock } from './destination/comparison.ts';
-import { afterDiscard, fail, onIncomingFailed, onSourceAborted } from './destination/discard.ts';
+import { onDigestBlock, onLocalDigestsRead } from './destination/comparison.ts';
 import {
-  linkUp as linkIsBack,
+  failBeforeCommit,
+  onDiscardDone,
+  onIncomingFailed,
+  onSourceAborted,
+} from './destination/discard.ts';
+import {
+  onLinkRestored as linkIsBack,
   onGraceExpired,
   onLinkDown,
   onOwnershipApplied,
-  reattach,
+  onReattachRequest,
 } from './destination/interruption.ts';
 import {
   hashReceivedPages,
@@ -49,7 +54,7 @@ import {
   reattachAfterRestart,
   restorePartialVm,
 } from './destination/reattach.ts';
-import { onPreviousAttemptRemoved, restartArrival } from './destination/restart.ts';
+import { onPreviousAttemptRemoved, onRepeatedPrepareRequest } from './destination/restart.ts';
 import { onArrivalRecordDeleted, onComparisonEnded } from './destination/settlement.ts';
 import { DestinationState } from './destination/state.ts';
 import type {
@@ -63,12 +68,12 @@ import type { MigrationMessage, Timed } from './types.ts';
 
 export { initialParameters, vmNameAndEpoch } from './destination/state.ts';
 export type {
-  DestinationBeginning,
   DestinationEffect,
   DestinationInput,
   DestinationOptions,
   DestinationPhase,
   DestinationResult,
+  DestinationStartCause,
   PreparedGuest,
 } from './destination/types.ts';
 
@@ -83,7 +88,7 @@ export class DestinationMachine {
     return this.#state.phase;
   }
   get reason(): string {
-    return this.#state.reason;
+    return this.#state.progressText;
   }
   get epoch(): number {
     return this.#state.epoch;
@@ -93,7 +98,7 @@ export class DestinationMachine {
   }
   /** Post-copy: this host owns the VM, but part of its memory has yet to arrive. */
   get awaitsMemory(): boolean {
-    return this.#state.awaitsMemory;
+    return this.#state.awaitsPostcopyPages;
   }
   /**
    * True until the source has reported the VM frozen for switchover. Until then the destination may
@@ -118,7 +123,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
     case 'start':
       return start(state);
     case 'message':
-      return receive(state, input.message);
+      return onSourceMessage(state, input.message);
     case 'linkUp':
       return onLinkUp(state, input.peerRestarted);
     case 'linkDown':
@@ -128,7 +133,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
       return onLinkDown(state, input.error, input.isRefusal ?? false);
     case 'timer':
       if (input.id === 'compare') onComparisonEnded(state);
-      if (input.id === 'propose') proposeAgain(state);
+      if (input.id === 'propose') retryProposal(state);
       if (input.id === 'takeover') retryTakeover(state);
       if (input.id === 'grace') onGraceExpired(state);
       return;
@@ -149,11 +154,11 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
     case 'discarded':
       if (state.pendingOperation === 'clearing')
         return onPreviousAttemptRemoved(state, input.outcome);
-      return afterDiscard(state, input.outcome);
+      return onDiscardDone(state, input.outcome);
     case 'digests':
-      return compare(state, input.firstPage, input.outcome);
+      return onLocalDigestsRead(state, input.firstPage, input.outcome);
     case 'incomingProgress':
-      return onStartProgress(state, input.slow);
+      return onStartProgress(state, input.slowProcess);
     case 'incomingStarted':
       return onProcessStarted(state, input.reference);
     case 'incomingReplaced':
@@ -166,7 +171,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
       return onOwnershipApplied(state, input.vm);
     case 'cancel': {
       const what = `the migration of "${state.guestName}" was cancelled at the destination`;
-      return fail(
+      return failBeforeCommit(
         state,
         new DwcpError('ERR_DWCP_CANCELLED', what, {
           hint: 'The VM stays on its source. Migrate it again if it should still move.',
@@ -178,28 +183,28 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
 
 function start(state: DestinationState): void {
   assert(state.phase === 'idle', 'a migration starts once');
-  const { begin } = state.options;
-  if (begin.type === 'asked') return prepare(state, begin.terms);
-  if (begin.type === 'partial') return restorePartialVm(state, begin.record);
-  restore(state, begin.record, begin.isAlive);
+  const { startCause } = state.options;
+  if (startCause.type === 'asked') return prepareIncomingVm(state, startCause.terms);
+  if (startCause.type === 'partial') return restorePartialVm(state, startCause.record);
+  restoreArrivedVm(state, startCause.record, startCause.isAlive);
 }
 
 function onLinkUp(state: DestinationState, peerRestarted: boolean): void {
   linkIsBack(state, peerRestarted);
-  answerQuery(state);
+  reportResumeOutcome(state);
   // A source that restarted after freezing the VM can no longer compare its memory with ours, so
   // stop waiting for that. A source that restarted earlier restarts the transfer instead.
   if (peerRestarted && !state.isUndecided) onComparisonEnded(state);
 }
 
-function receive(state: DestinationState, message: MigrationMessage): void {
+function onSourceMessage(state: DestinationState, message: MigrationMessage): void {
   switch (message.type) {
     case 'recheck':
-      return recheck(state, message.serial);
+      return recheckAdmission(state, message.serial);
     case 'copied':
-      return load(state);
+      return beginLoadingVm(state);
     case 'reattach':
-      return reattach(state);
+      return onReattachRequest(state);
     case 'regain':
       return reattachAfterRestart(state);
     case 'heldRequest':
@@ -207,18 +212,18 @@ function receive(state: DestinationState, message: MigrationMessage): void {
     case 'fenced':
       return onSourceFrozen(state, message);
     case 'resumedQuery':
-      return answerQuery(state);
+      return reportResumeOutcome(state);
     case 'abort':
       return onSourceAborted(state, message.errorCode, message.reason);
     case 'digestBlock':
       return onDigestBlock(state, message);
     case 'prepareRequest':
-      return restartArrival(state);
+      return onRepeatedPrepareRequest(state);
     case 'roundDone':
       return;
     default: {
       const what = `${state.options.from} sent the unexpected message ${message.type} to a migration's destination`;
-      return fail(state, protocolViolation(what));
+      return failBeforeCommit(state, protocolViolation(what));
     }
   }
 }

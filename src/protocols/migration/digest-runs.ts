@@ -14,14 +14,14 @@ export function totalPageCount(digests: Digests): number {
  * Fails a read of digests that lacks pages, as when only a part of the VM's memory can be read. The
  * read of a disk may end early, because only the reader knows how many of the pages are holes.
  */
-export function checkRead(
+export function checkDigestsComplete(
   read: Outcome<Digests>,
   pageCount: number,
   isDisk: boolean,
 ): Outcome<Digests> {
   if (!read.ok) return read;
-  const found = totalPageCount(read.value);
-  if (found <= pageCount && found >= (isDisk ? 1 : pageCount)) return read;
+  const pagesRead = totalPageCount(read.value);
+  if (pagesRead <= pageCount && pagesRead >= (isDisk ? 1 : pageCount)) return read;
   return failed(
     new DwcpError(
       'ERR_DWCP_UNSUPPORTED',
@@ -46,22 +46,22 @@ export function compactRun(bytes: Uint8Array): DigestRun {
   return { ...perPageRun(bytes), bytes: bytes.subarray(0, PAGE_DIGEST_BYTES) };
 }
 
-export function isRepeat({ pageCount, bytes }: DigestRun): boolean {
+export function isRepeatedDigestRun({ pageCount, bytes }: DigestRun): boolean {
   return bytes.length < pageCount * PAGE_DIGEST_BYTES;
 }
 
 /** Returns a new array with a digest for each page. */
-export function listDigests(digests: Digests): Uint8Array {
-  const all = new Uint8Array(totalPageCount(digests) * PAGE_DIGEST_BYTES);
+export function expandDigests(digests: Digests): Uint8Array {
+  const expanded = new Uint8Array(totalPageCount(digests) * PAGE_DIGEST_BYTES);
   let from = 0;
   for (const { pageCount, bytes } of digests) {
-    const run = all.subarray(from, from + pageCount * PAGE_DIGEST_BYTES);
+    const run = expanded.subarray(from, from + pageCount * PAGE_DIGEST_BYTES);
     run.set(bytes);
     for (let filled = bytes.length; filled < run.length; filled *= 2)
       run.copyWithin(filled, 0, filled);
     from += run.length;
   }
-  return all;
+  return expanded;
 }
 
 /** Removes up to `pagesMax` pages from the first of `runs`, and returns them. */
@@ -72,11 +72,11 @@ export function takeRun(runs: DigestRun[], pagesMax: number): DigestRun {
     runs.shift();
     return run;
   }
-  const cut = pagesMax * PAGE_DIGEST_BYTES;
+  const cutOffset = pagesMax * PAGE_DIGEST_BYTES;
   const { bytes } = run;
-  const [head, tail] = isRepeat(run)
+  const [head, tail] = isRepeatedDigestRun(run)
     ? [bytes, bytes]
-    : [bytes.subarray(0, cut), bytes.subarray(cut)];
+    : [bytes.subarray(0, cutOffset), bytes.subarray(cutOffset)];
   runs[0] = { pageCount: run.pageCount - pagesMax, bytes: tail };
   return { pageCount: pagesMax, bytes: head };
 }
@@ -102,11 +102,11 @@ export function forEachDifference(
   visit: (index: number, pageCount: number, digest: Uint8Array) => void,
 ): void {
   assert(totalPageCount(left) === totalPageCount(right), 'a digest for every page');
-  const others = [...right];
+  const rightRuns = [...right];
   let index = 0;
   for (const run of left) {
     for (const rest = [run]; rest[0] !== undefined; ) {
-      const other = takeRun(others, rest[0].pageCount);
+      const other = takeRun(rightRuns, rest[0].pageCount);
       compareRuns(takeRun(rest, other.pageCount), other, index, visit);
       index += other.pageCount;
     }
@@ -122,8 +122,8 @@ function compareRuns(
   // A digest from the wire may lie at any address, and reading a `bigint` would allocate.
   const one = new DataView(left.bytes.buffer, left.bytes.byteOffset, left.bytes.length);
   const other = new DataView(right.bytes.buffer, right.bytes.byteOffset, right.bytes.length);
-  const leftStep = isRepeat(left) ? 0 : PAGE_DIGEST_BYTES;
-  const rightStep = isRepeat(right) ? 0 : PAGE_DIGEST_BYTES;
+  const leftStep = isRepeatedDigestRun(left) ? 0 : PAGE_DIGEST_BYTES;
+  const rightStep = isRepeatedDigestRun(right) ? 0 : PAGE_DIGEST_BYTES;
   const pageCount = leftStep + rightStep === 0 ? left.pageCount : 1;
   for (let page = 0; page < left.pageCount; page += pageCount) {
     const at = page * leftStep;

@@ -20,7 +20,7 @@ import {
   type ConvergenceInput,
   decideConvergence,
 } from './convergence.ts';
-import { RoundTrend, type Trend } from './ladder-trend.ts';
+import { type DirtyBytesTrend, DirtyTrendTracker } from './ladder-trend.ts';
 
 export interface LadderOptions {
   /** The downtime allowed at the start. */
@@ -46,7 +46,7 @@ export type ConvergenceMeasure =
  * The measurements of one pre-copy round. `ConvergenceLadder` adds the downtime limit and the
  * history of earlier rounds.
  */
-export type LadderRound = Omit<ConvergenceInput, 'maxDowntimeMs' | 'trend' | 'emptyRoundMs'>;
+export type RoundMeasurements = Omit<ConvergenceInput, 'maxDowntimeMs' | 'trend' | 'emptyRoundMs'>;
 
 export type LadderDecision = {
   readonly reason: string;
@@ -71,13 +71,13 @@ const DOWNTIME_HEADROOM_FACTOR = 1.1;
 
 /** A round must send at least this many bytes for its transfer rate to be meaningful. */
 const RATE_SAMPLE_BYTES_MIN = 2 ** 20;
-const POSTCOPY = 'post-copy';
+const POSTCOPY_STEP_TEXT = 'post-copy';
 
-export type WireRate = Pick<LadderRound, 'sentBytes' | 'elapsedUs'>;
+export type RoundRateSample = Pick<RoundMeasurements, 'sentBytes' | 'elapsedUs'>;
 
 interface PendingMeasure {
   readonly help: ConvergenceMeasure;
-  readonly stalled: ConvergenceDecision;
+  readonly stalledDecision: ConvergenceDecision;
   /**
    * Repeats the decision about the same pre-copy round, for use after the downtime limit was
    * raised.
@@ -87,15 +87,15 @@ interface PendingMeasure {
 
 export class ConvergenceLadder {
   readonly #options: LadderOptions;
-  #trend = new RoundTrend();
+  #trend = new DirtyTrendTracker();
   readonly #remainingMeasures: ConvergenceMeasure[];
-  readonly #steps: string[] = [];
+  readonly #triedMeasureTexts: string[] = [];
   #pendingMeasure: PendingMeasure | null = null;
   /** The rate of the last round that sent enough to measure. */
-  #rate: WireRate | null = null;
+  #rateSample: RoundRateSample | null = null;
   #emptyRoundMs = 0;
   #maxDowntimeMs: number;
-  #isScanAdded = false;
+  #limitIncludesScanTime = false;
 
   constructor(options: LadderOptions) {
     this.#options = options;
@@ -103,7 +103,7 @@ export class ConvergenceLadder {
     this.#remainingMeasures = [
       { type: 'compress' },
       { type: 'streams' },
-      ...throttleSteps(options.throttlePercentMax),
+      ...throttleMeasures(options.throttlePercentMax),
     ];
   }
 
@@ -114,24 +114,24 @@ export class ConvergenceLadder {
 
   /** The measures tried so far to make pre-copy converge, as human-readable text. */
   get steps(): readonly string[] {
-    return this.#steps;
+    return this.#triedMeasureTexts;
   }
 
-  afterRound(measured: LadderRound): LadderDecision {
+  afterRound(measured: RoundMeasurements): LadderDecision {
     const round = { ...measured, ...this.#rateSampleFor(measured) };
     this.#recordEmptyRound(measured);
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
     const { action, reason, etaMs } = decision;
     if (action === 'round' && decision.predictedDowntimeMs <= this.#limitMs(round)) {
-      if (trend.isWorthWaiting) this.#trend.recordWaitedRound();
+      if (trend.shouldAwaitDip) this.#trend.recordWaitedRound();
     }
     if (action !== 'stalled') return { action, reason, etaMs };
     return this.#escalate(decision, (): ConvergenceDecision => this.#decide(round, trend));
   }
 
   /** Judges a round of a held migration, for which no measure is taken. */
-  predict(measured: LadderRound): ConvergenceDecision {
+  predict(measured: RoundMeasurements): ConvergenceDecision {
     const round = { ...measured, ...this.#rateSampleFor(measured) };
     this.#recordEmptyRound(measured);
     return this.#decide(round, this.#trend.add(round.remainingBytes));
@@ -139,11 +139,11 @@ export class ConvergenceLadder {
 
   /** Forgets how earlier rounds developed, because the VM has written for a while without one. */
   forgetRounds(): void {
-    this.#trend = new RoundTrend();
+    this.#trend = new DirtyTrendTracker();
   }
 
   /** Takes the link's rate from a round after which nothing is decided. */
-  recordRate(round: WireRate): void {
+  recordRate(round: RoundRateSample): void {
     this.#rateSampleFor(round);
   }
 
@@ -152,14 +152,17 @@ export class ConvergenceLadder {
    * measures only latency, so the last large round is used instead. After a broken link or an agent
    * restart, a quiet VM may never send a large one: then the largest so far is used.
    */
-  #rateSampleFor({ sentBytes, elapsedUs }: WireRate): WireRate {
-    if (this.#rate === null || sentBytes >= Math.min(RATE_SAMPLE_BYTES_MIN, this.#rate.sentBytes)) {
-      this.#rate = { sentBytes, elapsedUs };
+  #rateSampleFor({ sentBytes, elapsedUs }: RoundRateSample): RoundRateSample {
+    if (
+      this.#rateSample === null ||
+      sentBytes >= Math.min(RATE_SAMPLE_BYTES_MIN, this.#rateSample.sentBytes)
+    ) {
+      this.#rateSample = { sentBytes, elapsedUs };
     }
-    return this.#rate;
+    return this.#rateSample;
   }
 
-  #recordEmptyRound({ sentBytes, elapsedUs }: LadderRound): void {
+  #recordEmptyRound({ sentBytes, elapsedUs }: RoundMeasurements): void {
     if (sentBytes >= RATE_SAMPLE_BYTES_MIN) return;
     const elapsedMs = elapsedUs / 1000;
     this.#emptyRoundMs =
@@ -178,18 +181,18 @@ export class ConvergenceLadder {
     const pending = this.#pendingMeasure;
     assert(pending !== null, 'an outcome arrives only for a requested ladder step');
     this.#pendingMeasure = null;
-    const { help, stalled, decideAgain } = pending;
+    const { help, stalledDecision, decideAgain } = pending;
     const what = describeMeasure(help);
     // If one throttle step fails, the stronger ones would fail too, so drop them.
     if (!outcome.ok && help.type === 'throttle') this.#remainingMeasures.length = 0;
     const text = outcome.ok ? what : `${what}: not possible, ${outcome.error.message}`;
-    this.#steps.push(text);
-    if (!outcome.ok) return { text, next: this.#escalate(stalled, decideAgain) };
+    this.#triedMeasureTexts.push(text);
+    if (!outcome.ok) return { text, next: this.#escalate(stalledDecision, decideAgain) };
     this.#trend.restart();
     return { text, next: null };
   }
 
-  #decide(round: LadderRound, trend: Trend): ConvergenceDecision {
+  #decide(round: RoundMeasurements, trend: DirtyBytesTrend): ConvergenceDecision {
     const emptyRoundMs = this.#emptyRoundMs;
     return decideConvergence({
       ...round,
@@ -199,64 +202,70 @@ export class ConvergenceLadder {
     });
   }
 
-  #limitMs({ scanMs = 0 }: LadderRound): number {
-    return this.#maxDowntimeMs + (this.#isScanAdded ? scanMs : 0);
+  #limitMs({ scanMs = 0 }: RoundMeasurements): number {
+    return this.#maxDowntimeMs + (this.#limitIncludesScanTime ? scanMs : 0);
   }
 
   #escalate(stalled: ConvergenceDecision, decideAgain: () => ConvergenceDecision): LadderDecision {
     const { reason, etaMs, leastDowntimeMs, scanMs } = stalled;
-    const retry = (step: string): LadderDecision => {
-      this.#steps.push(step);
+    const retryWithNewLimit = (step: string): LadderDecision => {
+      this.#triedMeasureTexts.push(step);
       this.#trend.restart();
       const action = decideAgain().action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
       return { action, reason: `${step}: ${reason}`, etaMs };
     };
     const { maxDowntimeCeilingMs } = this.#options;
-    const hasMeasures =
+    const hasMeasuresLeft =
       this.#remainingMeasures.length > 0 || this.#maxDowntimeMs < maxDowntimeCeilingMs;
-    if (this.#isScanTheBottleneck(stalled) && (scanMs > this.#maxDowntimeMs || !hasMeasures)) {
-      this.#isScanAdded = true;
-      return retry(
+    if (this.#isScanTheBottleneck(stalled) && (scanMs > this.#maxDowntimeMs || !hasMeasuresLeft)) {
+      this.#limitIncludesScanTime = true;
+      return retryWithNewLimit(
         `the last dirty page scan adds ${scanMs} ms to the downtime limit of ${this.#maxDowntimeMs} ms`,
       );
     }
     const help = this.#remainingMeasures.shift();
     if (help !== undefined) {
-      this.#pendingMeasure = { help, stalled, decideAgain };
+      this.#pendingMeasure = { help, stalledDecision: stalled, decideAgain };
       return { action: 'help', help, reason: `${describeMeasure(help)}: ${reason}`, etaMs };
     }
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
-      const before = this.#maxDowntimeMs;
-      const needed = Math.ceil(leastDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
+      const previousLimitMs = this.#maxDowntimeMs;
+      const neededMs = Math.ceil(leastDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
       // The downtime limit is raised at most twice: first to just above the lowest recently
       // predicted downtime, then to the operator's ceiling.
-      const isFirst = before === this.#options.maxDowntimeMs && needed > before;
-      this.#maxDowntimeMs = isFirst ? Math.min(maxDowntimeCeilingMs, needed) : maxDowntimeCeilingMs;
-      return retry(`${this.#maxDowntimeMs} ms of downtime instead of ${before} ms`);
+      const isFirstRaise =
+        previousLimitMs === this.#options.maxDowntimeMs && neededMs > previousLimitMs;
+      this.#maxDowntimeMs = isFirstRaise
+        ? Math.min(maxDowntimeCeilingMs, neededMs)
+        : maxDowntimeCeilingMs;
+      return retryWithNewLimit(
+        `${this.#maxDowntimeMs} ms of downtime instead of ${previousLimitMs} ms`,
+      );
     }
     if (this.#options.mayPostcopy) {
-      this.#steps.push(POSTCOPY);
-      return { action: 'postcopy', reason: `${POSTCOPY}: ${reason}`, etaMs };
+      this.#triedMeasureTexts.push(POSTCOPY_STEP_TEXT);
+      return { action: 'postcopy', reason: `${POSTCOPY_STEP_TEXT}: ${reason}`, etaMs };
     }
     return { action: 'abort', reason, etaMs, error: this.#cannotConvergeError(reason) };
   }
 
   /** Whether the dirty pages would fit into the downtime limit, were it not for their scan. */
   #isScanTheBottleneck({ predictedDowntimeMs, scanMs }: ConvergenceDecision): boolean {
-    return !this.#isScanAdded && predictedDowntimeMs - scanMs <= this.#maxDowntimeMs;
+    return !this.#limitIncludesScanTime && predictedDowntimeMs - scanMs <= this.#maxDowntimeMs;
   }
 
   #cannotConvergeError(reason: string): DwcpError {
     const { throttlePercentMax } = this.#options;
-    const triedText = this.#steps.length === 0 ? '' : ` (tried: ${this.#steps.join('; ')})`;
-    const slower = throttlePercentMax === 0 ? ', allow vCPU throttling (--throttle)' : '';
+    const triedText =
+      this.#triedMeasureTexts.length === 0 ? '' : ` (tried: ${this.#triedMeasureTexts.join('; ')})`;
+    const throttleHint = throttlePercentMax === 0 ? ', allow vCPU throttling (--throttle)' : '';
     return new DwcpError('ERR_DWCP_NOT_CONVERGING', `${reason}${triedText}`, {
-      hint: `Allow more downtime (--max-downtime, or --max-downtime-ceiling to let dwcp raise it as needed)${slower}, raise the bandwidth limit (--max-bandwidth), or lower the write rate in the guest.`,
+      hint: `Allow more downtime (--max-downtime, or --max-downtime-ceiling to let dwcp raise it as needed)${throttleHint}, raise the bandwidth limit (--max-bandwidth), or lower the write rate in the guest.`,
     });
   }
 }
 
-function throttleSteps(percentMax: number): readonly ConvergenceMeasure[] {
+function throttleMeasures(percentMax: number): readonly ConvergenceMeasure[] {
   const measures: ConvergenceMeasure[] = [];
   for (let percent = 0; percent < percentMax; ) {
     percent = Math.min(percentMax, percent + THROTTLE_STEP_PERCENT);

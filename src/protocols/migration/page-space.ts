@@ -10,7 +10,7 @@ import type { MigrationParameters } from './types.ts';
  * Disk transfer ids start here. A migration id has 48 bits, and the first two ranges of that size
  * are used for memory and for QEMU's own stream.
  */
-const FIRST_DISK_TRANSFER = 2 * 2 ** 48;
+const DISK_TRANSFER_ID_BASE = 2 * 2 ** 48;
 export const DISKS_MAX = 16;
 
 export interface PageRegion {
@@ -22,13 +22,13 @@ export interface PageRegion {
 
 type MigrationSizes = Pick<MigrationParameters, 'memoryBytes' | 'pageBytes' | 'disks'>;
 
-export function memoryPagesOf({ memoryBytes, pageBytes }: MigrationSizes): number {
+export function memoryPageCountOf({ memoryBytes, pageBytes }: MigrationSizes): number {
   return Math.ceil(memoryBytes / pageBytes);
 }
 
 export function pageRegionsOf(sizes: MigrationSizes): readonly PageRegion[] {
   const { pageBytes, disks = [] } = sizes;
-  let endPage = memoryPagesOf(sizes);
+  let endPage = memoryPageCountOf(sizes);
   const regions: PageRegion[] = [{ disk: null, firstPage: 0, endPage }];
   for (const disk of disks) {
     const firstPage = endPage;
@@ -53,7 +53,7 @@ export function pageCountOf(sizes: MigrationSizes): number {
  * Whether any verification happens after the VM has resumed. Disks are verified afterwards even in
  * `strict` mode, because reading a whole disk would take too long during the downtime.
  */
-export function isComparedAfterwards({
+export function isVerifiedAfterResume({
   verify,
   disks = [],
 }: Pick<MigrationParameters, 'verify' | 'disks'>): boolean {
@@ -82,5 +82,5 @@ export function attemptNumberOf({ attempt }: IncomingEndpoint): number {
 
 export function diskTransferId(transferId: number, index: number): number {
   assert(index <= DISKS_MAX, 'the index names a disk or the signal that starts the disk scans');
-  return transferId + FIRST_DISK_TRANSFER + index * 2 ** 48;
+  return transferId + DISK_TRANSFER_ID_BASE + index * 2 ** 48;
 }

@@ -3,7 +3,7 @@
  * return path), over a link that may break. Each byte arrives once and in order: the destination
  * keeps unacknowledged bytes and sends them again.
  */
-export interface ReturnPiece {
+export interface ReturnPathPiece {
   /** The offset of `data` among all bytes that the destination QEMU has sent back to the source. */
   readonly offset: number;
   readonly data: Uint8Array;
@@ -18,20 +18,20 @@ const RETURN_UNACKED_BYTES_MAX: number = 2 ** 20;
  * The source sends an acknowledgement each time it has received this many bytes from the
  * destination QEMU.
  */
-const ACK_EVERY_BYTES = 64 * 1024;
+const ACK_INTERVAL_BYTES = 64 * 1024;
 
-export class ReturnLog {
-  #pieces: ReturnPiece[] = [];
+export class ReturnPathSendBuffer {
+  #unackedPieces: ReturnPathPiece[] = [];
   #appendedBytes = 0;
-  #takenBytes = 0;
+  #deliveredBytes = 0;
 
   /** Appends `data`. Returns null if too many bytes would be unacknowledged. */
-  append(data: Uint8Array): ReturnPiece | null {
+  append(data: Uint8Array): ReturnPathPiece | null {
     const piece = { offset: this.#appendedBytes, data };
-    if (this.#appendedBytes + data.length - this.#takenBytes > RETURN_UNACKED_BYTES_MAX)
+    if (this.#appendedBytes + data.length - this.#deliveredBytes > RETURN_UNACKED_BYTES_MAX)
       return null;
     this.#appendedBytes += data.length;
-    this.#pieces.push(piece);
+    this.#unackedPieces.push(piece);
     return piece;
   }
 
@@ -41,42 +41,42 @@ export class ReturnLog {
    */
   acknowledge(bytes: number): boolean {
     if (bytes > this.#appendedBytes) return false;
-    this.#takenBytes = Math.max(this.#takenBytes, bytes);
-    this.#pieces = this.#pieces.filter(({ offset, data }) => {
-      return offset + data.length > this.#takenBytes;
+    this.#deliveredBytes = Math.max(this.#deliveredBytes, bytes);
+    this.#unackedPieces = this.#unackedPieces.filter(({ offset, data }) => {
+      return offset + data.length > this.#deliveredBytes;
     });
     return true;
   }
 
-  unacknowledgedPieces(): readonly ReturnPiece[] {
-    return this.#pieces;
+  unacknowledgedPieces(): readonly ReturnPathPiece[] {
+    return this.#unackedPieces;
   }
 }
 
-export class ReturnReader {
-  #takenBytes = 0;
+export class ReturnPathReceiver {
+  #deliveredBytes = 0;
   #lastAckBytes = 0;
 
   get takenBytes(): number {
-    return this.#takenBytes;
+    return this.#deliveredBytes;
   }
 
   /**
    * Returns the bytes of the piece that were not received before: none for a duplicate, and null if
    * earlier bytes are missing.
    */
-  take({ offset, data }: ReturnPiece): Uint8Array | null {
-    if (offset > this.#takenBytes) return null;
-    const known = this.#takenBytes - offset;
-    if (known >= data.length) return new Uint8Array(0);
-    this.#takenBytes += data.length - known;
-    return data.subarray(known);
+  take({ offset, data }: ReturnPathPiece): Uint8Array | null {
+    if (offset > this.#deliveredBytes) return null;
+    const duplicateBytes = this.#deliveredBytes - offset;
+    if (duplicateBytes >= data.length) return new Uint8Array(0);
+    this.#deliveredBytes += data.length - duplicateBytes;
+    return data.subarray(duplicateBytes);
   }
 
   /** Whether an acknowledgement is due. After `true` the caller must send it. */
   takeDueAck(): boolean {
-    if (this.#takenBytes - this.#lastAckBytes < ACK_EVERY_BYTES) return false;
-    this.#lastAckBytes = this.#takenBytes;
+    if (this.#deliveredBytes - this.#lastAckBytes < ACK_INTERVAL_BYTES) return false;
+    this.#lastAckBytes = this.#deliveredBytes;
     return true;
   }
 }

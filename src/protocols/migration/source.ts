@@ -14,25 +14,29 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { FrozenCopy } from '../ownership/claim.ts';
 import { protocolViolation } from './errors.ts';
-import { cancel, fail, onPeerAborted } from './source/abort.ts';
+import { abortUnlessIrreversible, cancelMigration, onPeerAborted } from './source/abort.ts';
 import { needsOperatorChoice, provesNeverRan } from './source/claimed-copy.ts';
-import { enterUnconfirmed, queryDestination } from './source/confirmation.ts';
-import { onPeerProgress, onPeerStarted, prepareTimeoutError } from './source/early-start.ts';
+import { askWhetherVmResumed, enterUnconfirmed } from './source/confirmation.ts';
+import {
+  onPeerProcessStarted,
+  onPeerStartProgress,
+  prepareTimeoutError,
+} from './source/early-start.ts';
 import { onFreezeRecordStored, onGuestFrozen, onStorageFlushed } from './source/freeze.ts';
 import {
   abandonRecheck,
-  cutover,
+  cutOverIfDue,
   onCutoverConfirmed,
+  onCutoverRequested,
   onHoldConfirmed,
   onLocalRecheckDone,
   onOwnershipAppliedWhileHeld,
   onPeerRecheckDone,
-  onWallClock,
   resumeHeldRounds,
 } from './source/hold.ts';
 import type { HoldState } from './source/hold-state.ts';
 import {
-  interruptionText,
+  describeLinkOutage,
   onGraceExpired,
   onLinkInterrupted,
   onLinkRestored,
@@ -41,19 +45,20 @@ import {
 import {
   enterOutcomeUnknown,
   onAbortApplied,
-  onClaimed,
-  onFoundRunning,
+  onClaimedByOperator,
   onFrozenCopyExited,
   onHistoryChanged,
   onOutcomeTimeout,
   onOwnershipApplied,
   onPeerResumed,
+  onVmFoundRunningHere,
   proposeAbortToLearnOwner,
-  restore,
+  restoreFrozenMigration,
 } from './source/outcome.ts';
 import { onOutdatedRecordStored } from './source/outdated.ts';
 import { continuePostcopy, onPostcopyBroken, onPostcopyDone } from './source/postcopy.ts';
 import {
+  beginProposingMigration,
   onFinalCopyDone,
   onMeasureDone,
   onOutgoingOpened,
@@ -61,23 +66,30 @@ import {
   onPrepareApplied,
   onPrepareReply,
   onRoundDone,
-  onStateWritten,
-  propose,
+  onVmStateWritten,
   proposePrepare,
 } from './source/precopy.ts';
-import { onReceivedHashesCompared, onReceivedPageHashes, resume } from './source/reattach.ts';
+import {
+  continueAfterAgentRestart,
+  onReceivedHashesCompared,
+  onReceivedPageHashes,
+} from './source/reattach.ts';
 import { onStorageReady } from './source/rounds.ts';
-import { onFreezeRecordDeleted, onLingerExpired, onSourceVmSettled } from './source/settlement.ts';
+import {
+  onFreezeRecordDeleted,
+  onLingerExpired,
+  onSourceDestroyedOrResumed,
+} from './source/settlement.ts';
 import { peerUnreachableError, SourceState, timeoutError } from './source/state.ts';
 import type {
-  PlainOperation,
   SourceEffect,
   SourceInput,
   SourceOptions,
   SourcePhase,
+  VoidOperation,
 } from './source/types.ts';
 import {
-  isComparing,
+  isVerifying,
   onDigestsComputed,
   onVerificationFailed,
   onVerifyResult,
@@ -108,22 +120,22 @@ export class SourceMachine {
     return this.#state.round;
   }
   get reason(): string {
-    return this.#state.reason;
+    return this.#state.progressText;
   }
   /** The progress text that describes a broken link; null while the link is up. */
   describeInterruption(nowUs: number): string | null {
-    return interruptionText(this.#state, nowUs);
+    return describeLinkOutage(this.#state, nowUs);
   }
   /** The number of agent restarts that this migration has survived. */
   get restarts(): number {
-    return this.#state.restarts;
+    return this.#state.agentRestartCount;
   }
   get receivedEqualPages(): number {
-    return this.#state.receivedEqualPages;
+    return this.#state.pagesAlreadyAtPeer;
   }
   /** The number of link interruptions that this migration has survived. */
   get cuts(): number {
-    return this.#state.cuts;
+    return this.#state.linkOutageCount;
   }
   get etaMs(): Interval | null {
     return this.#state.etaMs;
@@ -145,7 +157,7 @@ export class SourceMachine {
     return this.#state.predictedDowntimeMs;
   }
   get stoppedAtUs(): number | null {
-    return this.#state.stoppedAtUs;
+    return this.#state.vmPausedAtUs;
   }
   /** The VM switched hosts before all of its memory was at the destination. */
   get isPostcopy(): boolean {
@@ -161,9 +173,9 @@ export class SourceMachine {
     return this.#state.failure;
   }
   get copy(): FrozenCopy {
-    const { peerResumed, hasPeerFailed, isAwaitingChoice } = this.#state;
-    if (peerResumed) return 'outdated';
-    if (isAwaitingChoice) return 'undecided';
+    const { hasPeerResumedVm, hasPeerFailed, isAwaitingOperatorChoice } = this.#state;
+    if (hasPeerResumedVm) return 'outdated';
+    if (isAwaitingOperatorChoice) return 'undecided';
     if (needsOperatorChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
     return hasPeerFailed ? 'last' : 'harmless';
   }
@@ -172,7 +184,7 @@ export class SourceMachine {
    * Callers must not report that the VM runs on the destination until that record is durable.
    */
   get isRecordingOutdated(): boolean {
-    return this.#state.outdatedRecord === 'writing';
+    return this.#state.outdatedRecordStatus === 'writing';
   }
   get isPastNoReturn(): boolean {
     return this.#state.isPastNoReturn;
@@ -190,7 +202,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'start':
       return start(state);
     case 'message':
-      return receive(state, input.message);
+      return onDestinationMessage(state, input.message);
     case 'linkUp':
       return onLinkUp(state, input.peerRestarted);
     case 'linkDown':
@@ -200,7 +212,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'stored':
       return onRecordStored(state, input.token, input.outcome);
     case 'opened':
-      state.handover = input.handover ?? state.handover;
+      state.storageHandover = input.handover ?? state.storageHandover;
       return onOutgoingOpened(state, input.outcome);
     case 'roundDone':
       return onRoundDone(state, input);
@@ -211,7 +223,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'copied':
       return onFinalCopyDone(state, input.outcome);
     case 'written':
-      return onStateWritten(state);
+      return onVmStateWritten(state);
     case 'done':
       return onOperationDone(state, input.operation, input.outcome);
     case 'digests':
@@ -219,13 +231,13 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'outgoingFailed':
       return onOutgoingFailed(state, input.error);
     case 'cancel':
-      return cancel(state, input.reason);
+      return cancelMigration(state, input.reason);
     case 'cutover':
-      return cutover(state);
+      return onCutoverRequested(state);
     case 'rechecked':
       return onLocalRecheckDone(state, input.outcome);
     case 'clock':
-      return onWallClock(state, input.wallMs);
+      return cutOverIfDue(state, input.wallMs);
     case 'discardCopy':
       return onPeerResumed(state, false);
     case 'proposed':
@@ -237,12 +249,12 @@ function handleInput(state: SourceState, input: SourceInput): void {
       onOwnershipAppliedWhileHeld(state, input.vm);
       return onOwnershipApplied(state, input.vm);
     case 'claimed':
-      state.mayResume ||= input.resumeCopy === true;
-      return onClaimed(state, input.operator);
+      state.mayResumeFrozenCopy ||= input.resumeCopy === true;
+      return onClaimedByOperator(state, input.operator);
     case 'copyGone':
       return onFrozenCopyExited(state);
     case 'foundRunning':
-      return onFoundRunning(state);
+      return onVmFoundRunningHere(state);
     case 'history':
       return onHistoryChanged(state, input.history);
   }
@@ -250,23 +262,23 @@ function handleInput(state: SourceState, input: SourceInput): void {
 
 function start(state: SourceState): void {
   assert(state.phase === 'idle', 'a migration starts once');
-  if (state.options.isRestored) {
-    restore(state);
-    return onHistoryChanged(state, state.history);
+  if (state.options.isRestoredFrozen) {
+    restoreFrozenMigration(state);
+    return onHistoryChanged(state, state.vmHistory);
   }
-  if (state.options.isResumed === true) return resume(state);
-  propose(state);
+  if (state.options.isResumedPrecopy === true) return continueAfterAgentRestart(state);
+  beginProposingMigration(state);
 }
 
-function receive(state: SourceState, message: MigrationMessage): void {
+function onDestinationMessage(state: SourceState, message: MigrationMessage): void {
   const { to } = state.options;
   switch (message.type) {
     case 'prepareReply':
       return onPrepareReply(state, message);
     case 'starting':
-      return onPeerProgress(state);
+      return onPeerStartProgress(state);
     case 'started':
-      return onPeerStarted(state);
+      return onPeerProcessStarted(state);
     case 'rechecked':
       return onPeerRecheckDone(state, message.serial, message.outcome);
     case 'heldPages':
@@ -280,7 +292,7 @@ function receive(state: SourceState, message: MigrationMessage): void {
     case 'migrationFailed':
       return onPeerFailed(state, message.error);
     case 'abort':
-      return fail(
+      return abortUnlessIrreversible(
         state,
         new DwcpError(
           'ERR_DWCP_CANCELLED',
@@ -293,7 +305,7 @@ function receive(state: SourceState, message: MigrationMessage): void {
     default: {
       // A source never expects this message. A confused peer harms only its own migration.
       const what = `${to} sent the unexpected message ${message.type} to a migration's source`;
-      return fail(state, protocolViolation(what));
+      return abortUnlessIrreversible(state, protocolViolation(what));
     }
   }
 }
@@ -302,7 +314,7 @@ function onOutgoingFailed(state: SourceState, error: DwcpError): void {
   if (tryRecoverFromTransferError(state, error)) return;
   if (state.phase === 'switching' || state.phase === 'postcopy')
     return onPostcopyBroken(state, error);
-  fail(state, error);
+  abortUnlessIrreversible(state, error);
 }
 
 function onPeerFailed(state: SourceState, error: DwcpError): void {
@@ -326,7 +338,7 @@ function onPeerFailed(state: SourceState, error: DwcpError): void {
 
 function onOperationDone(
   state: SourceState,
-  operation: PlainOperation,
+  operation: VoidOperation,
   outcome: Outcome<void>,
 ): void {
   if (operation !== state.pendingOperation) return;
@@ -334,7 +346,7 @@ function onOperationDone(
   if (operation === 'flushStorage') return onStorageFlushed(state, outcome);
   if (operation === 'fence') return onGuestFrozen(state, outcome);
   if (operation === 'postcopy') return onPostcopyDone(state, outcome);
-  onSourceVmSettled(state, operation, outcome);
+  onSourceDestroyedOrResumed(state, operation, outcome);
 }
 
 function onRecordStored(state: SourceState, token: string, outcome: Outcome<void>): void {
@@ -345,9 +357,10 @@ function onRecordStored(state: SourceState, token: string, outcome: Outcome<void
 
 function onLinkUp(state: SourceState, peerRestarted: boolean): void {
   state.linkIsUp = true;
-  state.hasPeerForgotten ||= peerRestarted && state.isPastNoReturn;
+  state.hasPeerLostDigests ||= peerRestarted && state.isPastNoReturn;
   onLinkRestored(state, peerRestarted);
-  if (state.phase === 'committed' || state.phase === 'unconfirmed') return queryDestination(state);
+  if (state.phase === 'committed' || state.phase === 'unconfirmed')
+    return askWhetherVmResumed(state);
   if (state.phase === 'switching' || state.phase === 'postcopy') return continuePostcopy(state);
   // The peer keeps the digests of received pages only in memory, so a restart loses them.
   if (state.phase === 'verifying' && peerRestarted) {
@@ -367,14 +380,18 @@ function onLinkDown(state: SourceState, error: DwcpError, isRefusal: boolean): v
 
 function onTimer(state: SourceState, id: string): void {
   const { to } = state.options;
-  const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
+  const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
   // Ignore this timeout while the link is down. The separate timer for reconnecting then decides
   // when to give up.
-  if (id === 'prepare' && (isAsking || state.isPeerStarting) && state.linkOutage === null) {
-    return fail(state, prepareTimeoutError(state));
+  if (
+    id === 'prepare' &&
+    (awaitsPrepareReply || state.isPeerProcessStarting) &&
+    state.linkOutage === null
+  ) {
+    return abortUnlessIrreversible(state, prepareTimeoutError(state));
   }
   if (id === 'loaded' && state.phase === 'awaitLoaded') {
-    return fail(
+    return abortUnlessIrreversible(
       state,
       timeoutError(`${to} did not load "${state.options.terms.guestName}" in time`),
     );
@@ -382,7 +399,7 @@ function onTimer(state: SourceState, id: string): void {
   if (id === 'recheck')
     return abandonRecheck(state, timeoutError(`${to} did not repeat its check in time`));
   if (id === 'flush' && state.pendingOperation === 'flushStorage') {
-    return fail(
+    return abortUnlessIrreversible(
       state,
       timeoutError("the source's storage did not take the VM's cached writes in time"),
     );
@@ -394,7 +411,7 @@ function onTimer(state: SourceState, id: string): void {
   if (id === 'propose') return proposePrepare(state);
   if (id === 'outcome') return onOutcomeTimeout(state);
   if (id === 'ask') return proposeAbortToLearnOwner(state);
-  if (id === 'verify' && isComparing(state)) {
+  if (id === 'verify' && isVerifying(state)) {
     onVerificationFailed(state, timeoutError(`${to} did not finish the verification in time`));
   }
 }

@@ -15,12 +15,14 @@ export function countTransfers(
   { disks = [] }: Pick<MigrationParameters, 'disks'>,
   side: 'source' | 'destination',
 ): TransferCounts {
-  const [forth, back] = [disks.length === 0 ? 2 : 3 + disks.length, disks.length];
-  return side === 'source' ? { sent: forth, received: back } : { sent: back, received: forth };
+  const [toDestination, toSource] = [disks.length === 0 ? 2 : 3 + disks.length, disks.length];
+  return side === 'source'
+    ? { sent: toDestination, received: toSource }
+    : { sent: toSource, received: toDestination };
 }
 
-export function fitOnOneLink(all: readonly TransferCounts[]): boolean {
+export function fitOnOneLink(transferCounts: readonly TransferCounts[]): boolean {
   const total = (direction: keyof TransferCounts): number =>
-    all.reduce((sum, each) => sum + each[direction], 0);
+    transferCounts.reduce((sum, each) => sum + each[direction], 0);
   return Math.max(total('sent'), total('received')) <= MIGRATION_TRANSFERS_MAX;
 }

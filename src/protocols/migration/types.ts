@@ -10,7 +10,7 @@
  * never on a clock, an error or a statement from the peer.
  */
 
-import { ABILITIES } from '../../ports/guest-kinds.ts';
+import { ABILITIES_BY_GUEST_KIND } from '../../ports/guest-kinds.ts';
 import type {
   DiskDescription,
   GuestKind,
@@ -48,14 +48,14 @@ export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
 export const RESUME_GRACE_MS_MAX = 3_600_000;
 
 /** The longest JSON field that any release accepts, such as a VM's launch data. */
-export const JSON_BYTES_MAX: number = 64 * 1024;
+export const JSON_FIELD_BYTES_MAX: number = 64 * 1024;
 
 /**
  * How many page hashes the source requests at once when it asks which pages the destination already
  * has. The reply is then 64 KiB.
  */
-export const RECEIVED_BLOCK_PAGES = 4096;
-export const RECEIVED_REQUESTS_MAX = 4;
+export const PAGES_PER_HASH_REQUEST = 4096;
+export const HASH_REQUESTS_IN_FLIGHT_MAX = 4;
 
 export interface MigrationParameters {
   readonly migrationId: string;
@@ -139,7 +139,7 @@ export type MigrationMessage =
    * it already has.
    */
   | { readonly type: 'regain' }
-  /** Asks for hashes of received pages. At most {@link RECEIVED_REQUESTS_MAX} are unanswered. */
+  /** Asks for hashes of received pages. At most {@link HASH_REQUESTS_IN_FLIGHT_MAX} are unanswered. */
   | {
       readonly type: 'heldRequest';
       readonly firstPage: number;
@@ -321,11 +321,13 @@ export function survivesAgentRestart({ resumeGraceMs }: MigrationParameters): bo
 
 /** Whether the received pages also survive an agent restart. If not, all pages are sent again. */
 export function isReattachable(parameters: MigrationParameters): boolean {
-  return ABILITIES[parameters.guestKind].canReattach && survivesAgentRestart(parameters);
+  return (
+    ABILITIES_BY_GUEST_KIND[parameters.guestKind].canReattach && survivesAgentRestart(parameters)
+  );
 }
 
 /** The log message for a peer whose release cannot compare pages by keyed hash. */
-export function olderPeerMessage(host: string): string {
+export function crcFallbackMessage(host: string): string {
   return `${host} runs an older release, so pages are compared by CRC32C, which misses some differences`;
 }
 

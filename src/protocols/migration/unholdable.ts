@@ -3,7 +3,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { countTransfers } from './transfers.ts';
 import type { MigrationParameters } from './types.ts';
 
-const HINT =
+const NEEDS_DIRECT_PATH_HINT =
   'Only the direct path (shared RAM) can be held. Remove that cause, or migrate without --hold and --cutover-at; with --shared-ram, the next migration can be held.';
 
 const TOO_MANY_HOLDS_HINT =
@@ -17,7 +17,7 @@ const HELD_TRANSFERS_MAX = 40;
  */
 export function cannotHoldError(vm: string, reason: string): DwcpError {
   const what = `the migration of "${vm}" cannot be held, because it needs QEMU's migration stream: ${reason}`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: HINT });
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: NEEDS_DIRECT_PATH_HINT });
 }
 
 /** The most transfers that the source of a held migration keeps open. */
@@ -25,19 +25,26 @@ export function heldTransferCount(parameters: MigrationParameters): number {
   return parameters.isHeld === true ? countTransfers(parameters, 'source').sent : 0;
 }
 
-/** Refuses a hold that would crowd out other migrations. Earlier holds keep `inUse` transfers to `to`. */
-export function refusalToHold(
+/** Refuses a hold that would crowd out other migrations. Earlier holds keep `transfersInUse` transfers to `to`. */
+export function tooManyHoldsError(
   parameters: MigrationParameters,
   to: string,
-  inUse: number,
+  transfersInUse: number,
 ): DwcpError | null {
-  const needed = heldTransferCount(parameters);
-  if (needed === 0 || inUse === 0 || inUse + needed <= HELD_TRANSFERS_MAX) return null;
+  const transfersNeeded = heldTransferCount(parameters);
+  if (
+    transfersNeeded === 0 ||
+    transfersInUse === 0 ||
+    transfersInUse + transfersNeeded <= HELD_TRANSFERS_MAX
+  )
+    return null;
   const what = `the migration of "${parameters.guestName}" cannot be held: the link to ${to} has as many held migrations as it can carry`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: TOO_MANY_HOLDS_HINT });
 }
 
 /** Tells these refusals from others with the same code, also after they have crossed a link. */
-export function isUnholdable({ hint }: { readonly hint: string | null }): boolean {
-  return [HINT, TOO_MANY_HOLDS_HINT].some((knownHint) => hint?.endsWith(knownHint));
+export function isHoldRefusal({ hint }: { readonly hint: string | null }): boolean {
+  return [NEEDS_DIRECT_PATH_HINT, TOO_MANY_HOLDS_HINT].some((knownHint) =>
+    hint?.endsWith(knownHint),
+  );
 }

@@ -3,20 +3,20 @@
  * destination's in its replies. All are bounded and free of control characters, because a peer's
  * text ends up on an operator's terminal.
  */
-import type { Expectation, MigrationWarnings } from '../../ports/warnings.ts';
+import type { DestinationRequirement, MigrationWarnings } from '../../ports/warnings.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const WARNINGS_MAX = 16;
 export const WARNING_LENGTH_MAX = 400;
 
-type Launch = Readonly<Record<string, unknown>>;
+type LaunchData = Readonly<Record<string, unknown>>;
 
 /** The remarks of one host. */
 export class WarningCollector {
   readonly #warnings = new Set<string>();
   readonly #notes = new Map<string, string>();
-  readonly #expectations: Expectation[] = [];
-  #honoured: readonly string[] = [];
+  readonly #expectations: DestinationRequirement[] = [];
+  #honouredExpectations: readonly string[] = [];
 
   /** Shown by a dry run and in the result, and logged. A repeated warning counts once. */
   warn(text: string): void {
@@ -29,18 +29,18 @@ export class WarningCollector {
   }
 
   /** Source: what to do if the destination's release does not know `term`. */
-  expect(term: string, what: string, otherwise: Expectation['otherwise']): void {
+  expect(term: string, what: string, otherwise: DestinationRequirement['otherwise']): void {
     this.#expectations.push({ term, what, otherwise });
   }
 
-  /** Destination: confirms those of the source's expectations that are among the `known` terms. */
-  honour(launch: Launch, known: readonly string[]): void {
+  /** Destination: confirms those of the source's expectations that are among the `knownKeys` terms. */
+  honour(launch: LaunchData, knownKeys: readonly string[]): void {
     const expectedKeys = new Set(parseExpectations(launch).map(({ term }) => term));
-    this.#honoured = known.filter((term) => expectedKeys.has(term));
+    this.#honouredExpectations = knownKeys.filter((term) => expectedKeys.has(term));
   }
 
   /** Source: the keys to add to the launch data. */
-  get launchFields(): Launch {
+  get launchFields(): LaunchData {
     const warnings = boundedTexts([...this.#warnings]);
     return {
       ...(warnings.length > 0 && { warnings }),
@@ -50,14 +50,19 @@ export class WarningCollector {
 
   /** Destination: what to tell the source. Null if there is nothing. */
   get replyFields(): MigrationWarnings | null {
-    if (this.#warnings.size + this.#notes.size + this.#honoured.length === 0) return null;
+    if (this.#warnings.size + this.#notes.size + this.#honouredExpectations.length === 0)
+      return null;
     const notes = [...this.#notes.values()];
-    return readWarnings({ warnings: [...this.#warnings], notes, honoured: this.#honoured });
+    return sanitizeWarnings({
+      warnings: [...this.#warnings],
+      notes,
+      honoured: this.#honouredExpectations,
+    });
   }
 }
 
 /** Bounds and cleans a peer's remarks. */
-export function readWarnings(
+export function sanitizeWarnings(
   received: { readonly [K in keyof MigrationWarnings]?: unknown } | null,
 ): MigrationWarnings {
   const { warnings, notes, honoured } = received ?? {};
@@ -72,44 +77,44 @@ export function readWarnings(
  * The warnings of both hosts, and one for each lesser expectation that the destination ignored.
  * `received` is null if the destination's answer is unknown.
  */
-export function warningsOf(
-  launch: Launch,
+export function combinedWarnings(
+  launch: LaunchData,
   received: MigrationWarnings | null,
   to: string,
 ): readonly string[] {
-  const own = boundedTexts(launch['warnings']);
-  if (received === null) return own;
-  const lost = unmetExpectations(launch, received, 'warn').map(
+  const sourceWarnings = boundedTexts(launch['warnings']);
+  if (received === null) return sourceWarnings;
+  const losses = unmetExpectations(launch, received, 'warn').map(
     ({ what }) => `the VM loses ${what}, because ${to} runs an older release of dwcp`,
   );
-  return [...new Set([...own, ...boundedTexts(lost), ...received.warnings])];
+  return [...new Set([...sourceWarnings, ...boundedTexts(losses), ...received.warnings])];
 }
 
 /** The refusal for a vital expectation that the destination ignored. Null if there is none. */
-export function refusalOf(
-  launch: Launch,
+export function unmetExpectationError(
+  launch: LaunchData,
   received: MigrationWarnings,
   to: string,
 ): DwcpError | null {
-  const lost = unmetExpectations(launch, received, 'refuse').map(({ what }) => what);
-  if (lost.length === 0) return null;
-  const what = `${to} runs an older release of dwcp, with which the VM would lose ${lost.join(' and ')}`;
+  const losses = unmetExpectations(launch, received, 'refuse').map(({ what }) => what);
+  if (losses.length === 0) return null;
+  const what = `${to} runs an older release of dwcp, with which the VM would lose ${losses.join(' and ')}`;
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: `Upgrade dwcp on ${to}, or choose another destination.`,
   });
 }
 
 function unmetExpectations(
-  launch: Launch,
+  launch: LaunchData,
   received: MigrationWarnings,
-  otherwise: Expectation['otherwise'],
-): Expectation[] {
+  otherwise: DestinationRequirement['otherwise'],
+): DestinationRequirement[] {
   return parseExpectations(launch).filter(
     (each) => each.otherwise === otherwise && !received.honoured.includes(each.term),
   );
 }
 
-function parseExpectations({ expectations }: Launch): readonly Expectation[] {
+function parseExpectations({ expectations }: LaunchData): readonly DestinationRequirement[] {
   if (!Array.isArray(expectations)) return [];
   return expectations.filter((each) => typeof each?.term === 'string');
 }
@@ -117,8 +122,11 @@ function parseExpectations({ expectations }: Launch): readonly Expectation[] {
 function boundedTexts(texts: unknown): readonly string[] {
   if (!Array.isArray(texts)) return [];
   const shownTexts = texts.length > WARNINGS_MAX ? texts.slice(0, WARNINGS_MAX - 1) : texts;
-  const more = texts.length - shownTexts.length;
-  return [...shownTexts.map(sanitizeLine), ...(more > 0 ? [`and ${more} more`] : [])];
+  const omittedCount = texts.length - shownTexts.length;
+  return [
+    ...shownTexts.map(sanitizeLine),
+    ...(omittedCount > 0 ? [`and ${omittedCount} more`] : []),
+  ];
 }
 
 function sanitizeLine(text: unknown): string {

@@ -15,14 +15,14 @@ import type { VmCommand } from './rules.ts';
 export class Attestations {
   readonly #hosts: HostTable;
   /** All recorded statements, in log order. */
-  #all: readonly Attestation[] = [];
+  #attestations: readonly Attestation[] = [];
 
   constructor(hosts: HostTable) {
     this.#hosts = hosts;
   }
 
   get isEmpty(): boolean {
-    return this.#all.length === 0;
+    return this.#attestations.length === 0;
   }
 
   /**
@@ -40,7 +40,10 @@ export class Attestations {
       if (!this.#hosts.voters().includes(host)) return 'otherSeat';
       if (!this.#hosts.has(inFavourOf)) return 'unknownHost';
     }
-    this.#all = [...this.#all.filter((each) => each.vm !== vm || each.host !== host), attestation];
+    this.#attestations = [
+      ...this.#attestations.filter((each) => each.vm !== vm || each.host !== host),
+      attestation,
+    ];
     return null;
   }
 
@@ -72,22 +75,24 @@ export class Attestations {
   }
 
   forget(isOutdated: (attestation: Attestation) => boolean): void {
-    this.#all = this.#all.filter((attestation) => !isOutdated(attestation));
+    this.#attestations = this.#attestations.filter((attestation) => !isOutdated(attestation));
   }
 
   #listAttesters(type: Attestation['type'], vm: string, inFavourOf: string): readonly string[] {
-    return this.#all
+    return this.#attestations
       .filter((each) => each.type === type && each.vm === vm && each.inFavourOf === inFavourOf)
       .map(({ host }) => host);
   }
 
   write(writer: ByteWriter): void {
-    writer.list(this.#all, (each) =>
+    writer.list(this.#attestations, (each) =>
       writeAttestation(writer.byte(each.type === 'fence' ? 1 : 0), each),
     );
   }
 
   read(reader: ByteReader): void {
-    this.#all = reader.list(() => readAttestation(reader, reader.flag() ? 'fence' : 'vouch'));
+    this.#attestations = reader.list(() =>
+      readAttestation(reader, reader.flag() ? 'fence' : 'vouch'),
+    );
   }
 }

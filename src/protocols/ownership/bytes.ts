@@ -9,22 +9,22 @@ import { concatBytes } from '../consensus/sessions/table.ts';
 const U64_BYTES = 8;
 const INITIAL_CAPACITY = 256;
 const UTF8_BYTES_PER_UNIT_MAX = 3;
-const utf8 = new TextEncoder();
-const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const utf8Encoder = new TextEncoder();
+const utf8Decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /**
  * Names are limited to the maximum length of a file name, because they are also used as file names.
  */
 const NAME_BYTES_MAX = 255;
 
 export function utf8Length(text: string): number {
-  return utf8.encode(text).length;
+  return utf8Encoder.encode(text).length;
 }
 
 export class ByteWriter {
   #bytes = new Uint8Array(INITIAL_CAPACITY);
   #length = 0;
   /** What precedes `#bytes`. */
-  readonly #parts: Uint8Array[] = [];
+  readonly #finishedChunks: Uint8Array[] = [];
 
   byte(value: number): this {
     const at = this.#reserve(1);
@@ -51,7 +51,7 @@ export class ByteWriter {
    * name.
    */
   text(text: string): this {
-    const bytes = utf8.encode(text);
+    const bytes = utf8Encoder.encode(text);
     let end = Math.min(bytes.length, NAME_BYTES_MAX);
     // Do not split a UTF-8 character: its continuation bytes begin with the bits 10.
     while (end < bytes.length && ((bytes[end] ?? 0) & 0xc0) === 0x80) end -= 1;
@@ -75,9 +75,9 @@ export class ByteWriter {
 
   /** Like `append`, but without a copy, so `bytes` must never change. */
   appendWithoutCopy(bytes: Uint8Array): this {
-    if (this.#length > 0) this.#parts.push(this.#bytes.slice(0, this.#length));
+    if (this.#length > 0) this.#finishedChunks.push(this.#bytes.slice(0, this.#length));
     this.#length = 0;
-    this.#parts.push(bytes);
+    this.#finishedChunks.push(bytes);
     return this;
   }
 
@@ -94,18 +94,18 @@ export class ByteWriter {
   }
 
   finish(): Uint8Array {
-    if (this.#parts.length > 0) return concatBytes(this.finishInParts());
+    if (this.#finishedChunks.length > 0) return concatBytes(this.finishInParts());
     return this.#bytes.slice(0, this.#length);
   }
 
   finishInParts(): readonly Uint8Array[] {
-    return [...this.#parts, this.#bytes.slice(0, this.#length)];
+    return [...this.#finishedChunks, this.#bytes.slice(0, this.#length)];
   }
 
   /** Writes the text without its length, and returns that length in bytes. */
   #utf8(text: string): number {
     const at = this.#reserve(text.length * UTF8_BYTES_PER_UNIT_MAX);
-    const { written } = utf8.encodeInto(text, this.#bytes.subarray(at));
+    const { written } = utf8Encoder.encodeInto(text, this.#bytes.subarray(at));
     this.#length = at + written;
     return written;
   }
@@ -115,9 +115,9 @@ export class ByteWriter {
     const at = this.#length;
     this.#length += count;
     if (this.#length > this.#bytes.length) {
-      const larger = new Uint8Array(Math.max(this.#length, 2 * this.#bytes.length));
-      larger.set(this.#bytes);
-      this.#bytes = larger;
+      const grownBuffer = new Uint8Array(Math.max(this.#length, 2 * this.#bytes.length));
+      grownBuffer.set(this.#bytes);
+      this.#bytes = grownBuffer;
     }
     return at;
   }
@@ -129,7 +129,7 @@ export class ByteWriter {
  */
 export class ByteReader {
   readonly #bytes: Uint8Array;
-  #at = 0;
+  #readOffset = 0;
   #isDamaged = false;
 
   constructor(bytes: Uint8Array) {
@@ -138,7 +138,7 @@ export class ByteReader {
 
   /** True if every read succeeded and no bytes are left. */
   get isWhole(): boolean {
-    return !this.#isDamaged && this.#at === this.#bytes.length;
+    return !this.#isDamaged && this.#readOffset === this.#bytes.length;
   }
 
   get isDamaged(): boolean {
@@ -146,16 +146,16 @@ export class ByteReader {
   }
 
   byte(): number {
-    const value = this.#bytes[this.#at];
+    const value = this.#bytes[this.#readOffset];
     if (value === undefined) return this.markDamaged(0);
-    this.#at += 1;
+    this.#readOffset += 1;
     return value;
   }
 
   number(): number {
-    const value = getU64(this.#bytes, this.#at);
+    const value = getU64(this.#bytes, this.#readOffset);
     if (value === null) return this.markDamaged(0);
-    this.#at += U64_BYTES;
+    this.#readOffset += U64_BYTES;
     return value;
   }
 
@@ -186,24 +186,24 @@ export class ByteReader {
   /** Passes over a document without decoding it. */
   skipDocument(): void {
     const length = this.number();
-    if (this.#at + length > this.#bytes.length) this.markDamaged(null);
-    else this.#at += length;
+    if (this.#readOffset + length > this.#bytes.length) this.markDamaged(null);
+    else this.#readOffset += length;
   }
 
   /** Returns what `read` returns, and a view of the bytes that it consumed. */
   withBytes<T>(read: () => T): readonly [T, Uint8Array] {
-    const from = this.#at;
-    return [read(), this.#bytes.subarray(from, this.#at)];
+    const from = this.#readOffset;
+    return [read(), this.#bytes.subarray(from, this.#readOffset)];
   }
 
   #text(length: number): string {
     const ascii = length <= NAME_BYTES_MAX ? this.#ascii(length) : null;
     if (ascii !== null) return ascii;
-    const bytes = this.#bytes.subarray(this.#at, this.#at + length);
+    const bytes = this.#bytes.subarray(this.#readOffset, this.#readOffset + length);
     if (bytes.length < length) return this.markDamaged('');
-    this.#at += length;
+    this.#readOffset += length;
     try {
-      return fromUtf8.decode(bytes);
+      return utf8Decoder.decode(bytes);
     } catch {
       return this.markDamaged('');
     }
@@ -211,19 +211,19 @@ export class ByteReader {
 
   /** Null for other text. A snapshot has many names, for which `TextDecoder` is slow to start. */
   #ascii(length: number): string | null {
-    const codes = new Array<number>(length);
+    const charCodes = new Array<number>(length);
     for (let at = 0; at < length; at += 1) {
-      const code = this.#bytes[this.#at + at];
+      const code = this.#bytes[this.#readOffset + at];
       if (code === undefined || code >= 0x80) return null;
-      codes[at] = code;
+      charCodes[at] = code;
     }
-    this.#at += length;
-    return String.fromCharCode(...codes);
+    this.#readOffset += length;
+    return String.fromCharCode(...charCodes);
   }
 
   markDamaged<T>(fallback: T): T {
     this.#isDamaged = true;
-    this.#at = this.#bytes.length;
+    this.#readOffset = this.#bytes.length;
     return fallback;
   }
 }

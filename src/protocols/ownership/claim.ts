@@ -49,12 +49,12 @@ export interface ClaimFacts {
   readonly history: VmHistory | null;
   /** The host that the operator says is powered off, or null if the operator named no host. */
   readonly from: string | null;
-  readonly answers: (host: string) => boolean;
+  readonly isHostReachable: (host: string) => boolean;
   /**
    * The state of the stopped VM process that this host kept when it migrated the VM to its current
    * owner; null if there is no such process.
    */
-  readonly copy: FrozenCopy | null;
+  readonly frozenCopy: FrozenCopy | null;
 }
 
 export type ClaimRefusal =
@@ -68,17 +68,18 @@ export type ClaimRefusal =
   | { readonly type: 'ambiguous'; readonly absent: string };
 
 export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
-  const { self, entry, history, from, answers, copy } = facts;
+  const { self, entry, history, from, isHostReachable, frozenCopy } = facts;
   const { owner, by } = entry;
   if (owner === self) return { type: 'ownVm' };
   if (from !== null && from !== owner) return { type: 'otherOwner' };
-  if (answers(owner) && copy !== 'last' && copy !== 'abandoned') return { type: 'ownerAnswers' };
+  if (isHostReachable(owner) && frozenCopy !== 'last' && frozenCopy !== 'abandoned')
+    return { type: 'ownerAnswers' };
   // Find the host from which the VM was last taken by a claim. The older log format keeps no
   // history, so there this is known only if the current owner got the VM by that claim.
   const absent =
     history === null && by.type === 'claimed' ? by.from : (history?.claimedFrom ?? null);
   if (from !== null || absent === null || absent === self || absent === owner) return null;
-  return answers(absent) ? null : { type: 'ambiguous', absent };
+  return isHostReachable(absent) ? null : { type: 'ambiguous', absent };
 }
 
 /** Whether only the operator can say if this copy may be resumed. */

@@ -17,10 +17,10 @@ import { ByteReader, ByteWriter } from './bytes.ts';
 import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
 import { readAttestation, readConsent, writeAttestation, writeConsent } from './era-codec.ts';
 import { readRunReport, writeRunReport } from './history/codec.ts';
-import { readEnd, writeEnd } from './wanted.ts';
+import { readRunEnd, writeRunEnd } from './wanted.ts';
 
 /** A command's index is its encoded byte, so only append to this list. */
-const COMMANDS = [
+const COMMAND_TYPES = [
   'register',
   'unregister',
   'prepare',
@@ -47,7 +47,7 @@ const COMMANDS = [
   'leases',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
-const REFUSALS: readonly OwnershipRefusal[] = [
+const REFUSAL_CODES: readonly OwnershipRefusal[] = [
   'unknownVm',
   'otherOwner',
   'otherEpoch',
@@ -72,16 +72,16 @@ const REFUSALS: readonly OwnershipRefusal[] = [
 /** The roles that a host can have in consensus. A role's index is its encoded byte. */
 const CONSENSUS_ROLES: readonly ConsensusRole[] = ['none', 'learner', 'voter'];
 
-const ORIGINS = ['registered', 'migrated', 'claimed'] as const;
-const OK = 255;
+const OWNERSHIP_ORIGINS = ['registered', 'migrated', 'claimed'] as const;
+const OK_ANSWER_BYTE = 255;
 /**
  * This byte is appended to a `prepare` command if the migration copies disks. Older releases
  * neither write nor read it.
  */
-const COPIES_DISKS = 1;
+const COPIES_DISKS_BYTE = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {
-  const writer = new ByteWriter().byte(COMMANDS.indexOf(command.type));
+  const writer = new ByteWriter().byte(COMMAND_TYPES.indexOf(command.type));
   switch (command.type) {
     case 'register':
       return writer.name(command.vm).name(command.host).finish();
@@ -90,7 +90,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
     case 'prepare':
       writer.name(command.vm).number(command.epoch).name(command.migrationId);
       writer.name(command.from).name(command.to);
-      return (command.copiesDisks ? writer.byte(COPIES_DISKS) : writer).finish();
+      return (command.copiesDisks ? writer.byte(COPIES_DISKS_BYTE) : writer).finish();
     case 'commit':
       writer.name(command.vm).number(command.epoch).name(command.migrationId);
       return writer.name(command.host).finish();
@@ -127,7 +127,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
     case 'ran':
       return writeRunReport(writer, command).finish();
     case 'ended':
-      return writeEnd(writer.name(command.vm), command).finish();
+      return writeRunEnd(writer.name(command.vm), command).finish();
     case 'waits':
       return writer.name(command.vm).name(command.host).text(command.obstacle).finish();
     case 'batch':
@@ -150,50 +150,56 @@ export function decodeCommand(bytes: Uint8Array): OwnershipCommand | null {
 }
 
 function readCommand(reader: ByteReader): OwnershipCommand | null {
-  const name = (): string => reader.name();
-  const type = COMMANDS[reader.byte()];
+  const readName = (): string => reader.name();
+  const type = COMMAND_TYPES[reader.byte()];
   switch (type) {
     case 'register':
-      return { type, vm: name(), host: name() };
+      return { type, vm: readName(), host: readName() };
     case 'unregister':
-      return { type, vm: name(), host: name(), epoch: reader.number() };
+      return { type, vm: readName(), host: readName(), epoch: reader.number() };
     case 'prepare': {
-      const prepare = { type, ...readMigration(reader), from: name(), to: name() };
+      const prepare = { type, ...readMigrationFields(reader), from: readName(), to: readName() };
       if (reader.isWhole) return prepare;
-      return reader.byte() === COPIES_DISKS
+      return reader.byte() === COPIES_DISKS_BYTE
         ? { ...prepare, copiesDisks: true }
         : reader.markDamaged(null);
     }
     case 'commit':
-      return { type, ...readMigration(reader), host: name() };
+      return { type, ...readMigrationFields(reader), host: readName() };
     case 'abort':
-      return { type, ...readMigration(reader), host: name(), reason: name() };
+      return { type, ...readMigrationFields(reader), host: readName(), reason: readName() };
     case 'claim':
-      return { type, vm: name(), epoch: reader.number(), host: name(), operator: name() };
+      return {
+        type,
+        vm: readName(),
+        epoch: reader.number(),
+        host: readName(),
+        operator: readName(),
+      };
     case 'begin':
-      return { type, host: name(), bootCount: reader.number(), nonce: name() };
+      return { type, host: readName(), bootCount: reader.number(), nonce: readName() };
     case 'join':
     case 'barrier':
-      return { type, host: name() };
+      return { type, host: readName() };
     case 'locate':
-      return { type, host: name(), address: name() };
+      return { type, host: readName(), address: readName() };
     case 'seat':
-      return { type, host: name(), ...readRoleChange(reader) };
+      return { type, host: readName(), ...readRoleChange(reader) };
     case 'dismiss':
-      return { type, host: name(), isFenced: reader.flag() };
+      return { type, host: readName(), isFenced: reader.flag() };
     case 'fence':
     case 'vouch':
       return readAttestation(reader, type);
     case 'consent':
       return { type, era: reader.number(), ...readConsent(reader) };
     case 'withdraw':
-      return { type, era: reader.number(), host: name() };
+      return { type, era: reader.number(), host: readName() };
     case 'put':
       return { type, ...readDraft(reader) };
     case 'ended':
-      return { type, vm: name(), ...readEnd(reader) };
+      return { type, vm: readName(), ...readRunEnd(reader) };
     case 'waits':
-      return { type, vm: name(), host: name(), obstacle: name() };
+      return { type, vm: readName(), host: readName(), obstacle: readName() };
     case 'ran':
       return readRunReport(reader);
     case 'batch':
@@ -201,15 +207,21 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'leases':
       return readLeaseCommand(reader);
     case 'annotate':
-      return { type, host: name(), key: name(), revision: reader.number(), note: name() };
+      return {
+        type,
+        host: readName(),
+        key: readName(),
+        revision: reader.number(),
+        note: readName(),
+      };
     case 'upgrade':
-      return { type, host: name(), identity: name() };
+      return { type, host: readName(), identity: readName() };
     default:
       return reader.markDamaged(null);
   }
 }
 
-function readMigration(reader: ByteReader): {
+function readMigrationFields(reader: ByteReader): {
   readonly vm: string;
   readonly epoch: number;
   readonly migrationId: string;
@@ -218,7 +230,9 @@ function readMigration(reader: ByteReader): {
 }
 
 export function encodeAnswer(answer: OwnershipAnswer): Uint8Array {
-  const writer = new ByteWriter().byte(answer.ok ? OK : REFUSALS.indexOf(answer.code));
+  const writer = new ByteWriter().byte(
+    answer.ok ? OK_ANSWER_BYTE : REFUSAL_CODES.indexOf(answer.code),
+  );
   writer.byte(answer.vm === null ? 0 : 1);
   if (answer.vm !== null) writeVm(writer, answer.vm);
   return writer.finish();
@@ -227,10 +241,10 @@ export function encodeAnswer(answer: OwnershipAnswer): Uint8Array {
 /** Null for bytes that {@link encodeAnswer} never writes. */
 export function decodeAnswer(bytes: Uint8Array): OwnershipAnswer | null {
   const reader = new ByteReader(bytes);
-  const verdict = reader.byte();
+  const statusByte = reader.byte();
   const vm = reader.optional(() => readVm(reader));
-  const code = REFUSALS[verdict];
-  if (!reader.isWhole || (verdict !== OK && code === undefined)) return null;
+  const code = REFUSAL_CODES[statusByte];
+  if (!reader.isWhole || (statusByte !== OK_ANSWER_BYTE && code === undefined)) return null;
   return code === undefined ? { ok: true, vm } : { ok: false, code, vm };
 }
 
@@ -238,7 +252,7 @@ export function writeVm(
   writer: ByteWriter,
   { vm, owner, epoch, by, migration }: VmOwnership,
 ): void {
-  writer.name(vm).name(owner).number(epoch).byte(ORIGINS.indexOf(by.type));
+  writer.name(vm).name(owner).number(epoch).byte(OWNERSHIP_ORIGINS.indexOf(by.type));
   if (by.type === 'migrated') writer.name(by.migrationId).name(by.from);
   if (by.type === 'claimed') writer.name(by.operator).name(by.from);
   writer.byte(migration === null ? 0 : 1);
@@ -256,7 +270,7 @@ export function readVm(reader: ByteReader): VmOwnership {
 }
 
 function readOrigin(reader: ByteReader): OwnershipOrigin {
-  const type = ORIGINS[reader.byte()];
+  const type = OWNERSHIP_ORIGINS[reader.byte()];
   switch (type) {
     case 'registered':
       return { type };

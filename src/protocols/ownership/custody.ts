@@ -8,7 +8,7 @@ import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 
 /** A host's local record that it runs no process for a VM under this ownership epoch. */
-export interface OffRecord {
+export interface VmOffRecord {
   readonly epoch: number;
   /**
    * True if the VM ran under this epoch, or failed to start. False if no start has been attempted
@@ -34,7 +34,7 @@ export type StartVerdict =
 /** Decides whether to start a VM that this host owns in the log but manages no process for. */
 export function startVerdict(
   entry: VmOwnership,
-  offRecord: OffRecord | null,
+  offRecord: VmOffRecord | null,
   history: VmHistory | null,
 ): StartVerdict {
   if (entry.migration !== null) return 'migrating';
@@ -46,7 +46,7 @@ export function startVerdict(
   return entry.by.type === 'migrated' ? 'renew' : 'start';
 }
 
-export interface LocalCopy {
+export interface LocalVmProcess {
   readonly host: string;
   readonly epoch: number;
   /**
@@ -56,7 +56,7 @@ export interface LocalCopy {
   readonly isUnlogged: boolean;
 }
 
-export type CopyVerdict =
+export type LocalProcessVerdict =
   | 'keep'
   | 'register'
   /** Another host registered a different VM under the same name. Both keep running. */
@@ -72,25 +72,25 @@ export type CopyVerdict =
  * took the VM over and stopped it, so the process is killed. Otherwise a VM without an entry is
  * registered again.
  */
-export function copyVerdict(
-  copy: LocalCopy,
+export function localProcessVerdict(
+  copy: LocalVmProcess,
   entry: VmOwnership | null,
   lastEpoch: number,
-): CopyVerdict {
+): LocalProcessVerdict {
   if (entry?.owner === copy.host) return 'keep';
   if (copy.isUnlogged) return entry === null ? 'register' : 'namesake';
   return entry === null && lastEpoch <= copy.epoch ? 'register' : 'kill';
 }
 
 /**
- * Like {@link copyVerdict}, for a process whose epoch is another cluster's, and so says nothing here.
+ * Like {@link localProcessVerdict}, for a process whose epoch is another cluster's, and so says nothing here.
  * It is out of date only if this cluster has run the VM on another host.
  */
-export function foreignCopyVerdict(
+export function foreignProcessVerdict(
   host: string,
   entry: VmOwnership | null,
   history: VmHistory | null,
-): CopyVerdict {
+): LocalProcessVerdict {
   if (entry !== null) return entry.owner === host ? 'keep' : 'kill';
   return history !== null && history.ranEpoch > 0 && history.lastOwner !== host
     ? 'kill'

@@ -17,16 +17,16 @@ import { Drafts } from './drafts.ts';
 import type { EraVoting } from './era-voting.ts';
 import type { HostTable } from './hosts.ts';
 import { LoggedDocument } from './logged-document.ts';
-import { DOCUMENT_BYTES_MAX, FORMAT_3_CHARS_MAX } from './quota.ts';
+import { FORMAT_3_QUOTA_CHARS, TOTAL_DOCUMENT_BYTES_MAX } from './quota.ts';
 
-const NOTES_MAX = 4096;
+const NOTES_PER_DOCUMENT_MAX = 4096;
 
 export class Documents {
   readonly #drafts: Drafts;
   readonly #eraVoting: EraVoting;
   readonly #hasFormat4: () => boolean;
-  readonly #byPrefix = new Map<string, ReadonlyMap<string, LoggedDocument>>();
-  #byKey = new Map<string, LoggedDocument>();
+  readonly #prefixQueryCache = new Map<string, ReadonlyMap<string, LoggedDocument>>();
+  #documentsByKey = new Map<string, LoggedDocument>();
   #lastRevision = 0;
   #sizeBytes = 0;
 
@@ -41,7 +41,7 @@ export class Documents {
   }
 
   get byKey(): ReadonlyMap<string, LoggedDocument> {
-    return this.#byKey;
+    return this.#documentsByKey;
   }
 
   get sizeBytes(): number {
@@ -53,12 +53,14 @@ export class Documents {
    * until one of them changes, so what is derived from it can be kept under it.
    */
   withPrefix(prefix: string): ReadonlyMap<string, LoggedDocument> {
-    const known = this.#byPrefix.get(prefix);
-    if (known !== undefined) return known;
-    const matchingDocuments = [...this.#byKey.values()].filter(({ key }) => key.startsWith(prefix));
+    const existing = this.#prefixQueryCache.get(prefix);
+    if (existing !== undefined) return existing;
+    const matchingDocuments = [...this.#documentsByKey.values()].filter(({ key }) =>
+      key.startsWith(prefix),
+    );
     matchingDocuments.sort((a, b) => (a.key < b.key ? -1 : 1));
     const byName = new Map(matchingDocuments.map((each) => [each.key.slice(prefix.length), each]));
-    this.#byPrefix.set(prefix, byName);
+    this.#prefixQueryCache.set(prefix, byName);
     return byName;
   }
 
@@ -84,12 +86,14 @@ export class Documents {
   }
 
   #put({ host, key, revision, text }: DocumentDraft): OwnershipRefusal | null {
-    const known = this.#byKey.get(key);
+    const existing = this.#documentsByKey.get(key);
     this.#drafts.withdraw(key, host);
-    if (text === (known?.text ?? null)) return null;
-    if (revision !== (known?.revision ?? 0)) return 'otherRevision';
-    const unbacked = this.#isVerifying ? this.#drafts.submit({ host, key, revision, text }) : null;
-    if (unbacked !== null) return unbacked;
+    if (text === (existing?.text ?? null)) return null;
+    if (revision !== (existing?.revision ?? 0)) return 'otherRevision';
+    const draftRefusal = this.#isVerifying
+      ? this.#drafts.submit({ host, key, revision, text })
+      : null;
+    if (draftRefusal !== null) return draftRefusal;
     const next =
       text === null ? undefined : LoggedDocument.of(key, this.#lastRevision + 1, text, []);
     if (!this.#replace(key, next)) return 'full';
@@ -105,12 +109,14 @@ export class Documents {
   }: DocumentCommand & { type: 'annotate' }): OwnershipRefusal | null {
     // Refuse notes under PBFT: a note comes from a single host, and PBFT trusts no single host.
     if (this.#isVerifying) return 'notVouched';
-    const known = this.#byKey.get(key);
-    if (known?.revision !== revision) return 'otherRevision';
-    if (known.notes.includes(note)) return null;
-    const notes = [...known.notes, note];
-    if (notes.length > NOTES_MAX) return 'full';
-    return this.#replace(key, LoggedDocument.of(key, revision, known.text, notes)) ? null : 'full';
+    const existing = this.#documentsByKey.get(key);
+    if (existing?.revision !== revision) return 'otherRevision';
+    if (existing.notes.includes(note)) return null;
+    const notes = [...existing.notes, note];
+    if (notes.length > NOTES_PER_DOCUMENT_MAX) return 'full';
+    return this.#replace(key, LoggedDocument.of(key, revision, existing.text, notes))
+      ? null
+      : 'full';
   }
 
   /** Returns false and changes nothing if `next` would exceed the size limit. */
@@ -122,25 +128,25 @@ export class Documents {
 
   /** A document that does not grow always fits. */
   #fits(next: LoggedDocument): boolean {
-    const before = this.#byKey.get(next.key);
+    const before = this.#documentsByKey.get(next.key);
     const addedBytes = next.sizeBytes - (before?.sizeBytes ?? 0);
     const totalBytes = this.#sizeBytes + addedBytes;
-    if (this.#hasFormat4()) return addedBytes <= 0 || totalBytes <= DOCUMENT_BYTES_MAX;
+    if (this.#hasFormat4()) return addedBytes <= 0 || totalBytes <= TOTAL_DOCUMENT_BYTES_MAX;
     // A text has no more characters than bytes, so they are counted only near the limit.
-    if (totalBytes <= FORMAT_3_CHARS_MAX) return true;
+    if (totalBytes <= FORMAT_3_QUOTA_CHARS) return true;
     const addedChars = next.sizeChars - (before?.sizeChars ?? 0);
     let totalChars = addedChars;
-    for (const { sizeChars } of this.#byKey.values()) totalChars += sizeChars;
-    return addedChars <= 0 || totalChars <= FORMAT_3_CHARS_MAX;
+    for (const { sizeChars } of this.#documentsByKey.values()) totalChars += sizeChars;
+    return addedChars <= 0 || totalChars <= FORMAT_3_QUOTA_CHARS;
   }
 
   #store(key: string, next: LoggedDocument | undefined): void {
-    this.#sizeBytes += (next?.sizeBytes ?? 0) - (this.#byKey.get(key)?.sizeBytes ?? 0);
-    for (const prefix of this.#byPrefix.keys()) {
-      if (key.startsWith(prefix)) this.#byPrefix.delete(prefix);
+    this.#sizeBytes += (next?.sizeBytes ?? 0) - (this.#documentsByKey.get(key)?.sizeBytes ?? 0);
+    for (const prefix of this.#prefixQueryCache.keys()) {
+      if (key.startsWith(prefix)) this.#prefixQueryCache.delete(prefix);
     }
-    if (next === undefined) this.#byKey.delete(key);
-    else this.#byKey.set(key, next);
+    if (next === undefined) this.#documentsByKey.delete(key);
+    else this.#documentsByKey.set(key, next);
   }
 
   get #isVerifying(): boolean {
@@ -153,7 +159,9 @@ export class Documents {
    */
   write(writer: ByteWriter): void {
     writer.number(this.#lastRevision);
-    writer.list([...this.#byKey.values()], ({ encoded }) => writer.appendWithoutCopy(encoded));
+    writer.list([...this.#documentsByKey.values()], ({ encoded }) =>
+      writer.appendWithoutCopy(encoded),
+    );
     writer.list(this.#drafts.all, (draft) => writeDraft(writer, draft));
   }
 
@@ -162,11 +170,11 @@ export class Documents {
    * none.
    */
   read(reader: ByteReader): void {
-    this.#byKey = new Map();
+    this.#documentsByKey = new Map();
     this.#drafts.all = [];
     this.#lastRevision = 0;
     this.#sizeBytes = 0;
-    this.#byPrefix.clear();
+    this.#prefixQueryCache.clear();
     if (reader.isWhole) return;
     this.#lastRevision = reader.number();
     reader.list(() => {

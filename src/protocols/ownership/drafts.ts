@@ -7,9 +7,9 @@ import { weakQuorumOf } from '../consensus/quorum.ts';
 import type { HostTable } from './hosts.ts';
 
 /** The limit on one voter's drafts, in characters. Beyond it, its oldest drafts are dropped. */
-const SIZE_MAX = 256 << 10;
+const DRAFT_CHARS_PER_VOTER_MAX = 256 << 10;
 /** A fixed size added for each draft, so that the limit also bounds the number of empty ones. */
-const OVERHEAD = 300;
+const DRAFT_OVERHEAD_CHARS = 300;
 
 export class Drafts {
   readonly #hosts: HostTable;
@@ -27,19 +27,22 @@ export class Drafts {
   /** How many more voters must submit the same `text`. */
   votersMissing({ key, text }: DocumentDraft): number {
     const voters = this.#hosts.voters();
-    const equal = this.forKey(key).filter((draft) => draft.text === text);
-    return weakQuorumOf(voters.length) - equal.filter(({ host }) => voters.includes(host)).length;
+    const matchingDrafts = this.forKey(key).filter((draft) => draft.text === text);
+    return (
+      weakQuorumOf(voters.length) -
+      matchingDrafts.filter(({ host }) => voters.includes(host)).length
+    );
   }
 
   /** Returns null once the change may take effect. Call `withdraw` first. */
   submit(draft: DocumentDraft): 'otherSeat' | 'notVouched' | null {
     const voters = this.#hosts.voters();
     if (!voters.includes(draft.host)) return 'otherSeat';
-    let ownSize = 0;
+    let submitterChars = 0;
     const isKept = ({ host, text }: DocumentDraft): boolean => {
       if (host !== draft.host) return voters.includes(host);
-      ownSize += OVERHEAD + (text?.length ?? 0);
-      return ownSize <= SIZE_MAX;
+      submitterChars += DRAFT_OVERHEAD_CHARS + (text?.length ?? 0);
+      return submitterChars <= DRAFT_CHARS_PER_VOTER_MAX;
     };
     this.all = [...this.all, draft].reverse().filter(isKept).reverse();
     return this.votersMissing(draft) > 0 ? 'notVouched' : null;

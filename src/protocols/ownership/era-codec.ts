@@ -16,7 +16,7 @@ import type { ByteReader, ByteWriter } from './bytes.ts';
 const ENGINES: readonly EngineName[] = ['raft', 'pbft'];
 
 export function writeEra(writer: ByteWriter, era: Era): void {
-  writeEngine(writer.number(era.number).number(era.sinceMs).text(era.why), era);
+  writeEngineAndKeys(writer.number(era.number).number(era.sinceMs).text(era.why), era);
 }
 
 export function readEra(reader: ByteReader): Era {
@@ -24,7 +24,7 @@ export function readEra(reader: ByteReader): Era {
     number: reader.number(),
     sinceMs: reader.number(),
     why: reader.name(),
-    ...readEngine(reader),
+    ...readEngineAndKeys(reader),
   };
 }
 
@@ -45,14 +45,14 @@ export function readConsent(reader: ByteReader): Consent {
 }
 
 export function writeProposal(writer: ByteWriter, proposal: EraProposal): ByteWriter {
-  return writeEngine(writer, proposal)
+  return writeEngineAndKeys(writer, proposal)
     .optional(proposal.adds, (host) => writer.name(host))
     .optional(proposal.removes, ({ host, isFenced }) => writer.name(host).byte(isFenced ? 1 : 0));
 }
 
 function readProposal(reader: ByteReader): EraProposal {
   return {
-    ...readEngine(reader),
+    ...readEngineAndKeys(reader),
     adds: reader.optional(() => reader.name()),
     removes: reader.optional(() => ({ host: reader.name(), isFenced: reader.flag() })),
   };
@@ -79,16 +79,19 @@ export function readAttestation(reader: ByteReader, type: Attestation['type']): 
   };
 }
 
-type KeyedEngine = Pick<Era, 'engine' | 'voterKeys'>;
+type EngineWithVoterKeys = Pick<Era, 'engine' | 'voterKeys'>;
 
-function writeEngine(writer: ByteWriter, { engine, voterKeys }: KeyedEngine): ByteWriter {
+function writeEngineAndKeys(
+  writer: ByteWriter,
+  { engine, voterKeys }: EngineWithVoterKeys,
+): ByteWriter {
   return writer.byte(ENGINES.indexOf(engine)).list(voterKeys, (voterKey) => {
     const { group, nodeId, publicKey, certificatePem, signature } = voterKey;
     for (const text of [group, nodeId, publicKey, certificatePem, signature]) writer.document(text);
   });
 }
 
-function readEngine(reader: ByteReader): KeyedEngine {
+function readEngineAndKeys(reader: ByteReader): EngineWithVoterKeys {
   const readVoterKey = (): VoterKey => ({
     group: reader.document(),
     nodeId: reader.document(),

@@ -14,7 +14,7 @@ import type {
   OwnershipRefusal,
 } from '../../ports/ownership/types.ts';
 import { isEqual } from '../../util/equal-bytes.ts';
-import { MEMBERS_MIN, quorumOf } from '../consensus/quorum.ts';
+import { PBFT_MEMBERS_MIN, pbftQuorumOf } from '../consensus/quorum.ts';
 import { type ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readEra, writeConsent, writeEra, writeProposal } from './era-codec.ts';
 import type { HostTable } from './hosts.ts';
@@ -71,7 +71,7 @@ export class EraVoting {
   }
 
   get votesNeeded(): number {
-    return this.#era.engine === 'raft' ? 1 : quorumOf(this.#hosts.voters().length);
+    return this.#era.engine === 'raft' ? 1 : pbftQuorumOf(this.#hosts.voters().length);
   }
 
   /**
@@ -136,10 +136,10 @@ export class EraVoting {
       hosts.map((each) => each.host),
       proposal,
     );
-    const hasKeys =
+    const hasKeyForEachHost =
       names.length === voterKeys.length &&
       voterKeys.every(({ nodeId }, at) => nodeId === names[at]);
-    return hasKeys && applyMembershipChange(voters, proposal).length >= MEMBERS_MIN
+    return hasKeyForEachHost && applyMembershipChange(voters, proposal).length >= PBFT_MEMBERS_MIN
       ? null
       : 'unfitMotion';
   }

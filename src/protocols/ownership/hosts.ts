@@ -20,7 +20,7 @@ import { readRoleChange, writeRoleChange } from './codec.ts';
  * Recently removed hosts are remembered, because the consensus engine must reach them until its own
  * configuration has dropped them.
  */
-const DISMISSED_KEPT_MAX = 64;
+const DISMISSED_HOSTS_KEPT_MAX = 64;
 
 /** Numbers the initial voters from 1, in the order of their names (by UTF-16 code units). */
 export function initialVoterNumbers(initialVoters: readonly string[]): ReadonlyMap<string, number> {
@@ -28,7 +28,7 @@ export function initialVoterNumbers(initialVoters: readonly string[]): ReadonlyM
   return new Map(sorted.map((host, at) => [host, at + 1]));
 }
 
-function newHost(host: string, number: number): GroupHost {
+function newVoterRecord(host: string, number: number): GroupHost {
   return { host, number, address: '', seat: 'voter', replaces: null };
 }
 
@@ -36,10 +36,10 @@ export class HostTable {
   #initialVoters: readonly string[];
   readonly #hostsMax: number;
   #hosts = new Map<string, GroupHost>();
-  #dismissed: readonly (readonly [host: string, number: number])[] = [];
-  #nextNumber = 1;
+  #dismissedHosts: readonly (readonly [host: string, number: number])[] = [];
+  #nextHostNumber = 1;
   /** True if nothing has changed since bootstrap, so that snapshots can omit the table. */
-  #isBootstrapping = true;
+  #isInInitialState = true;
   #version = 0;
 
   constructor(initialVoters: readonly string[], hostsMax: number) {
@@ -58,7 +58,7 @@ export class HostTable {
   }
 
   get isBootstrapping(): boolean {
-    return this.#isBootstrapping;
+    return this.#isInInitialState;
   }
 
   /** If no initial voters were configured, every host counts as a member. */
@@ -72,7 +72,7 @@ export class HostTable {
 
   /** True for a host that was recently removed from the cluster. */
   wasDismissed(host: string): boolean {
-    return !this.#hosts.has(host) && this.#dismissed.some(([name]) => name === host);
+    return !this.#hosts.has(host) && this.#dismissedHosts.some(([name]) => name === host);
   }
 
   /** Sorted by name. */
@@ -89,11 +89,11 @@ export class HostTable {
   hostOf(number: number): string | null {
     for (const { host, number: hostNumber } of this.#hosts.values())
       if (hostNumber === number) return host;
-    return this.#dismissed.find(([, hostNumber]) => hostNumber === number)?.[0] ?? null;
+    return this.#dismissedHosts.find(([, hostNumber]) => hostNumber === number)?.[0] ?? null;
   }
 
   numberOf(host: string): number | null {
-    const dismissed = this.#dismissed.findLast(([name]) => name === host);
+    const dismissed = this.#dismissedHosts.findLast(([name]) => name === host);
     return this.#hosts.get(host)?.number ?? dismissed?.[1] ?? null;
   }
 
@@ -142,8 +142,8 @@ export class HostTable {
   #join(host: string): OwnershipRefusal | null {
     if (this.#hosts.has(host)) return null;
     if (this.#hosts.size >= this.#hostsMax) return 'full';
-    this.#set({ ...newHost(host, this.#nextNumber), seat: 'none' });
-    this.#nextNumber += 1;
+    this.#set({ ...newVoterRecord(host, this.#nextHostNumber), seat: 'none' });
+    this.#nextHostNumber += 1;
     return null;
   }
 
@@ -206,11 +206,13 @@ export class HostTable {
     if (number === undefined) return;
     this.#markChanged();
     this.#hosts.delete(host);
-    this.#dismissed = [...this.#dismissed, [host, number] as const].slice(-DISMISSED_KEPT_MAX);
+    this.#dismissedHosts = [...this.#dismissedHosts, [host, number] as const].slice(
+      -DISMISSED_HOSTS_KEPT_MAX,
+    );
   }
 
   #markChanged(): void {
-    this.#isBootstrapping = false;
+    this.#isInInitialState = false;
     this.#version += 1;
   }
 
@@ -223,32 +225,34 @@ export class HostTable {
   /** Resets the table to the initial voters. */
   resetToInitialVoters(): void {
     const numbers = initialVoterNumbers(this.#initialVoters);
-    this.#hosts = new Map([...numbers].map(([host, number]) => [host, newHost(host, number)]));
-    this.#dismissed = [];
-    this.#nextNumber = this.#initialVoters.length + 1;
-    this.#isBootstrapping = true;
+    this.#hosts = new Map(
+      [...numbers].map(([host, number]) => [host, newVoterRecord(host, number)]),
+    );
+    this.#dismissedHosts = [];
+    this.#nextHostNumber = this.#initialVoters.length + 1;
+    this.#isInInitialState = true;
     this.#version += 1;
   }
 
   write(writer: ByteWriter): void {
     const hosts = this.list();
-    writer.number(this.#nextNumber).number(hosts.length);
+    writer.number(this.#nextHostNumber).number(hosts.length);
     for (const { host, number, address, seat: role, replaces } of hosts) {
       writeRoleChange(writer.name(host).number(number).name(address), role, replaces);
     }
-    writer.byte(this.#dismissed.length);
-    for (const [host, number] of this.#dismissed) writer.name(host).number(number);
+    writer.byte(this.#dismissedHosts.length);
+    for (const [host, number] of this.#dismissedHosts) writer.name(host).number(number);
   }
 
   read(reader: ByteReader): void {
     this.#markChanged();
     this.#hosts = new Map();
-    this.#nextNumber = reader.number();
+    this.#nextHostNumber = reader.number();
     for (let remaining = reader.number(); remaining > 0 && !reader.isDamaged; remaining -= 1) {
       const [host, number, address] = [reader.name(), reader.number(), reader.name()];
       this.#hosts.set(host, { host, number, address, ...readRoleChange(reader) });
     }
-    this.#dismissed = Array.from({ length: reader.byte() }, () => {
+    this.#dismissedHosts = Array.from({ length: reader.byte() }, () => {
       return [reader.name(), reader.number()] as const;
     });
   }

@@ -5,7 +5,7 @@
 import { ByteReader, ByteWriter } from './bytes.ts';
 
 /** A fixed size added for each document, so that a quota also bounds the number of empty ones. */
-const OVERHEAD = 300;
+const DOCUMENT_OVERHEAD_SIZE = 300;
 
 export class LoggedDocument {
   readonly key: string;
@@ -45,12 +45,12 @@ export class LoggedDocument {
 
   /** What the document takes of the quota. */
   get sizeBytes(): number {
-    return OVERHEAD + this.encoded.length;
+    return DOCUMENT_OVERHEAD_SIZE + this.encoded.length;
   }
 
   /** The same before data format 4. It is less than `sizeBytes`. */
   get sizeChars(): number {
-    this.#sizeChars ??= OVERHEAD + this.text.length + this.notes.join('').length;
+    this.#sizeChars ??= DOCUMENT_OVERHEAD_SIZE + this.text.length + this.notes.join('').length;
     return this.#sizeChars;
   }
 }

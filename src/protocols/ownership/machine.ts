@@ -3,23 +3,23 @@
 import type { LeaseCommand } from '../../ports/ownership/collections.ts';
 import type { DocumentCommand } from '../../ports/ownership/types.ts';
 import {
-  DEFINITION_PREFIX,
   type EngineName,
   type HostCommand,
   type OwnershipAnswer,
   type OwnershipCommand,
   type OwnershipRefusal,
-  UPGRADED_MARK,
+  UPGRADED_NONCE_PREFIX,
+  VM_DEFINITION_PREFIX,
   type VmOwnership,
 } from '../../ports/ownership/types.ts';
-import type { WantedCommand } from '../../ports/ownership/wanted.ts';
+import type { RunStatusCommand } from '../../ports/ownership/wanted.ts';
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
-import { recoveryOf } from '../recovery/record.ts';
+import { recoveryRecordOf } from '../recovery/record.ts';
 import { Attestations } from './attestations.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
-import { isGuarded } from './collections/codec.ts';
+import { hasLeaseGuard } from './collections/codec.ts';
 import { Collections } from './collections/collections.ts';
 import { Leases } from './collections/leases.ts';
 import { Documents } from './documents.ts';
@@ -27,7 +27,7 @@ import { EraVoting } from './era-voting.ts';
 import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
 import { applyVmCommand, type VmCommand, type VmRecord } from './rules.ts';
-import { Upgrade } from './upgrade.ts';
+import { FormatUpgrade } from './upgrade.ts';
 import { WantedStates } from './wanted.ts';
 
 /** These limits affect the result of commands, so they must be the same on every replica. */
@@ -61,28 +61,28 @@ export interface OwnershipMachineOptions {
    * Called after each change, in log order. A snapshot's changes are reported in the order of VM
    * names.
    */
-  readonly onChange?: (vm: string, now: VmOwnership | null) => void;
+  readonly onChange?: (vm: string, current: VmOwnership | null) => void;
   /** Called after the cluster's list of hosts has changed. */
-  readonly onHosts?: () => void;
+  readonly onHostsChanged?: () => void;
 }
 
 type BeginCommand = Extract<OwnershipCommand, { readonly type: 'begin' }>;
 
 export class OwnershipMachine implements Application {
   readonly #limits: OwnershipLimits;
-  readonly #onChange: (vm: string, now: VmOwnership | null) => void;
-  readonly #onHosts: () => void;
+  readonly #onOwnershipChange: (vm: string, current: VmOwnership | null) => void;
+  readonly #onHostsChanged: () => void;
   readonly hosts: HostTable;
   readonly eraVoting: EraVoting;
   readonly attestations: Attestations;
   readonly documents: Documents;
   readonly collections: Collections;
   readonly leases: Leases;
-  readonly upgrade: Upgrade;
+  readonly upgrade: FormatUpgrade;
   readonly histories: VmHistories;
-  readonly wanted: WantedStates = new WantedStates();
+  readonly wantedStates: WantedStates = new WantedStates();
   #vms: Map<string, VmRecord> = new Map();
-  #boots: Map<string, HostBoot> = new Map();
+  #lastBootByHost: Map<string, HostBoot> = new Map();
   /**
    * The highest epoch of any unregistered VM. A new VM starts above it, so a reused name never
    * repeats an epoch.
@@ -91,20 +91,20 @@ export class OwnershipMachine implements Application {
 
   constructor(options: OwnershipMachineOptions = {}) {
     this.#limits = options.limits ?? OWNERSHIP_LIMITS;
-    this.#onChange = options.onChange ?? (() => {});
-    this.#onHosts = options.onHosts ?? (() => {});
+    this.#onOwnershipChange = options.onChange ?? (() => {});
+    this.#onHostsChanged = options.onHostsChanged ?? (() => {});
     this.hosts = new HostTable(options.initialVoters ?? [], this.#limits.hosts);
     this.eraVoting = new EraVoting(options.engine ?? 'raft', this.hosts);
     this.attestations = new Attestations(this.hosts);
     this.documents = new Documents(this.hosts, this.eraVoting, () => this.upgrade.isLatest);
-    const recoveries = (): number => recoveryOf(this).formerIdentities.length;
+    const recoveries = (): number => recoveryRecordOf(this).formerIdentities.length;
     this.leases = new Leases({ clusterId: () => this.upgrade.identity, recoveries });
     this.collections = new Collections(this.hosts, this.eraVoting, this.leases, recoveries);
-    this.upgrade = new Upgrade(() =>
+    this.upgrade = new FormatUpgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.bootOf(host)?.nonce ?? null]),
     );
     this.histories = new VmHistories(
-      (vm) => this.#vms.has(vm) || this.documents.byKey.has(DEFINITION_PREFIX + vm),
+      (vm) => this.#vms.has(vm) || this.documents.byKey.has(VM_DEFINITION_PREFIX + vm),
     );
   }
 
@@ -117,8 +117,8 @@ export class OwnershipMachine implements Application {
   supportsCommand(command: OwnershipCommand): boolean {
     if (command.type === 'ended' || command.type === 'waits') return this.upgrade.isLatest;
     if (command.type === 'leases') return this.upgrade.allowsLeases;
-    if (command.type === 'batch' && isGuarded(command)) return this.upgrade.hasLeases;
-    return this.isUpgraded || !isOfFormat3(command);
+    if (command.type === 'batch' && hasLeaseGuard(command)) return this.upgrade.hasLeases;
+    return this.isUpgraded || !requiresFormat3(command);
   }
 
   get(vm: string): VmOwnership | null {
@@ -135,7 +135,7 @@ export class OwnershipMachine implements Application {
   }
 
   bootOf(host: string): HostBoot | null {
-    return this.#boots.get(host) ?? null;
+    return this.#lastBootByHost.get(host) ?? null;
   }
 
   /**
@@ -145,15 +145,19 @@ export class OwnershipMachine implements Application {
     const { number, engine } = this.eraVoting.era;
     if (number > 1 || engine === 'pbft') return [];
     const initialVoters = this.hosts.initialVoters.filter((host) => this.hosts.has(host));
-    return initialVoters.filter((host) => !this.bootOf(host)?.nonce.startsWith(UPGRADED_MARK));
+    return initialVoters.filter(
+      (host) => !this.bootOf(host)?.nonce.startsWith(UPGRADED_NONCE_PREFIX),
+    );
   }
 
   /**
    * The hosts known to run dwcp's first release, which cannot apply `command` and would diverge.
    */
   hostsUnableToApply(command: HostCommand | null): readonly string[] {
-    const leaving = command?.type === 'dismiss' ? command.host : null;
-    return this.hostsNotUpgraded().filter((host) => this.#boots.has(host) && host !== leaving);
+    const leavingHost = command?.type === 'dismiss' ? command.host : null;
+    return this.hostsNotUpgraded().filter(
+      (host) => this.#lastBootByHost.has(host) && host !== leavingHost,
+    );
   }
 
   /** Bytes that do not decode to a command change nothing, and are refused with `unknownVm`. */
@@ -164,18 +168,19 @@ export class OwnershipMachine implements Application {
   }
 
   apply(command: OwnershipCommand): OwnershipAnswer {
-    const isOpen = this.eraVoting.passedProposal === null;
-    if (command.type === 'upgrade' && isOpen) this.#upgrade(command.identity);
+    const isEraOpen = this.eraVoting.passedProposal === null;
+    if (command.type === 'upgrade' && isEraOpen) this.#upgrade(command.identity);
     if (!this.supportsCommand(command)) return refusalAnswer('unknownVm');
-    if (!isOpen) return refusalAnswer('eraOver');
+    if (!isEraOpen) return refusalAnswer('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
-    if (hostsOf(command).some((host) => !this.hosts.has(host))) return refusalAnswer('unknownHost');
+    if (hostsNamedBy(command).some((host) => !this.hosts.has(host)))
+      return refusalAnswer('unknownHost');
     switch (command.type) {
       case 'upgrade':
         return answerOf(null);
       case 'ran': {
         const refusal = this.histories.recordRun(command);
-        this.wanted.recordRun(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
+        this.wantedStates.recordRun(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
         return answerOf(refusal);
       }
       case 'ended':
@@ -214,7 +219,7 @@ export class OwnershipMachine implements Application {
   beginEra(lastState: Uint8Array): void {
     this.restore(lastState);
     // A host that is added again has lost its data directory, so its boot count starts over.
-    this.#boots.delete(this.eraVoting.passedProposal?.adds ?? '');
+    this.#lastBootByHost.delete(this.eraVoting.passedProposal?.adds ?? '');
     this.eraVoting.beginNextEra();
     if (this.eraVoting.era.engine === 'pbft') this.leases.revoke(() => true);
     this.#forgetDismissed();
@@ -226,7 +231,7 @@ export class OwnershipMachine implements Application {
     this.#highestRetiredEpoch = epoch;
     for (const entry of entries) {
       this.histories.onRecovered(entry);
-      this.wanted.forget(entry.vm);
+      this.wantedStates.forget(entry.vm);
     }
   }
 
@@ -234,7 +239,8 @@ export class OwnershipMachine implements Application {
    * Forgets the boot counts of removed hosts: one that rejoins starts with an empty data directory.
    */
   #forgetDismissed(): void {
-    for (const host of this.#boots.keys()) if (!this.hosts.has(host)) this.#boots.delete(host);
+    for (const host of this.#lastBootByHost.keys())
+      if (!this.hosts.has(host)) this.#lastBootByHost.delete(host);
     this.collections.forgetDismissed();
     this.leases.revoke((host) => !this.hosts.has(host));
   }
@@ -261,11 +267,11 @@ export class OwnershipMachine implements Application {
     for (const vm of this.list()) this.histories.onOwnerChanged(vm);
   }
 
-  #applyToWanted(command: WantedCommand): OwnershipAnswer {
-    if (!this.documents.byKey.has(DEFINITION_PREFIX + command.vm))
+  #applyToWanted(command: RunStatusCommand): OwnershipAnswer {
+    if (!this.documents.byKey.has(VM_DEFINITION_PREFIX + command.vm))
       return refusalAnswer('unknownVm');
     const trustsHosts = this.eraVoting.era.engine === 'raft';
-    return answerOf(this.wanted.apply(command, this.histories.get(command.vm), trustsHosts));
+    return answerOf(this.wantedStates.apply(command, this.histories.get(command.vm), trustsHosts));
   }
 
   #applyToLeases(command: LeaseCommand): OwnershipAnswer {
@@ -281,8 +287,8 @@ export class OwnershipMachine implements Application {
   #applyToDocuments(command: DocumentCommand): OwnershipAnswer {
     const refusal = this.documents.apply(command);
     const isRemoved = refusal === null && command.type === 'put' && command.text === null;
-    if (isRemoved && command.key.startsWith(DEFINITION_PREFIX))
-      this.wanted.forget(command.key.slice(DEFINITION_PREFIX.length));
+    if (isRemoved && command.key.startsWith(VM_DEFINITION_PREFIX))
+      this.wantedStates.forget(command.key.slice(VM_DEFINITION_PREFIX.length));
     return answerOf(refusal);
   }
 
@@ -294,20 +300,21 @@ export class OwnershipMachine implements Application {
     const after = this.hosts.list();
     this.#forgetDismissed();
     if (before.length !== after.length || before.some((host, at) => host !== after[at])) {
-      this.#onHosts();
+      this.#onHostsChanged();
     }
     return answerOf(refusal);
   }
 
   #applyToVm(command: VmCommand): OwnershipAnswer {
     const before = this.#vms.get(command.vm) ?? null;
-    const ruling = applyVmCommand(before, command, this.#highestRetiredEpoch + 1);
-    if (!ruling.ok) return { ok: false, code: ruling.code, vm: before?.state ?? null };
-    const { next } = ruling;
+    const result = applyVmCommand(before, command, this.#highestRetiredEpoch + 1);
+    if (!result.ok) return { ok: false, code: result.code, vm: before?.state ?? null };
+    const { next } = result;
     if (next === before) return { ok: true, vm: before?.state ?? null };
-    const unproven =
+    const attestationRefusal =
       this.eraVoting.era.engine === 'pbft' ? this.attestations.refusalOf(command) : null;
-    if (unproven !== null) return { ok: false, code: unproven, vm: before?.state ?? null };
+    if (attestationRefusal !== null)
+      return { ok: false, code: attestationRefusal, vm: before?.state ?? null };
     this.attestations.forget(({ vm }) => vm === command.vm);
     const isNew = before === null && next !== null;
     const vmsMax = this.#limits.vms * (this.upgrade.isLatest ? 2 : 1);
@@ -318,18 +325,23 @@ export class OwnershipMachine implements Application {
     } else {
       this.#vms.set(command.vm, next);
     }
-    const now = next?.state ?? null;
-    if (this.isUpgraded) this.#updateHistory(command, before?.state ?? null, now);
-    if (now !== before?.state) this.#onChange(command.vm, now);
-    return { ok: true, vm: now };
+    const current = next?.state ?? null;
+    if (this.isUpgraded) this.#updateHistory(command, before?.state ?? null, current);
+    if (current !== before?.state) this.#onOwnershipChange(command.vm, current);
+    return { ok: true, vm: current };
   }
 
-  #updateHistory(command: VmCommand, before: VmOwnership | null, now: VmOwnership | null): void {
-    if (now === null) return this.histories.onVmStopped();
-    if (command.type === 'claim') this.wanted.recordClaim(now.vm, now.epoch, command.operator);
-    if (now.epoch !== before?.epoch) return this.histories.onOwnerChanged(now);
+  #updateHistory(
+    command: VmCommand,
+    before: VmOwnership | null,
+    current: VmOwnership | null,
+  ): void {
+    if (current === null) return this.histories.onVmStopped();
+    if (command.type === 'claim')
+      this.wantedStates.recordClaim(current.vm, current.epoch, command.operator);
+    if (current.epoch !== before?.epoch) return this.histories.onOwnerChanged(current);
     if (command.type === 'prepare' && command.copiesDisks) {
-      this.histories.recordDiskCopy(now.vm, command.migrationId);
+      this.histories.recordDiskCopy(current.vm, command.migrationId);
     }
   }
 
@@ -339,17 +351,17 @@ export class OwnershipMachine implements Application {
    * has too low a count.
    */
   #recordAgentStart({ host, bootCount, nonce }: BeginCommand): OwnershipAnswer {
-    const recordedBoot = this.#boots.get(host);
+    const recordedBoot = this.#lastBootByHost.get(host);
     const isRepeated = recordedBoot?.bootCount === bootCount && recordedBoot.nonce === nonce;
     if (isRepeated) return { ok: true, vm: null };
     const isStale = recordedBoot !== undefined && bootCount <= recordedBoot.bootCount;
     if (isStale || !this.upgrade.acceptsNonce(nonce, recordedBoot?.nonce ?? null)) {
       return { ok: false, code: 'clonedDirectory', vm: null };
     }
-    if (recordedBoot === undefined && this.#boots.size >= this.#limits.hosts) {
+    if (recordedBoot === undefined && this.#lastBootByHost.size >= this.#limits.hosts) {
       return { ok: false, code: 'full', vm: null };
     }
-    this.#boots.set(host, { bootCount, nonce });
+    this.#lastBootByHost.set(host, { bootCount, nonce });
     this.histories.onHostStarted(host);
     this.collections.onHostStarted(host, bootCount);
     this.leases.revoke((holder) => holder === host);
@@ -369,8 +381,8 @@ export class OwnershipMachine implements Application {
   #write(): ByteWriter {
     const writer = new ByteWriter();
     if (!this.hosts.isBootstrapping) this.hosts.write(writer.number(HOST_TABLE_MARKER));
-    writer.number(this.#highestRetiredEpoch).number(this.#boots.size);
-    for (const [host, { bootCount, nonce }] of sortedEntries(this.#boots)) {
+    writer.number(this.#highestRetiredEpoch).number(this.#lastBootByHost.size);
+    for (const [host, { bootCount, nonce }] of sortedEntries(this.#lastBootByHost)) {
       writer.name(host).number(bootCount).name(nonce);
     }
     writer.number(this.#vms.size);
@@ -390,7 +402,7 @@ export class OwnershipMachine implements Application {
     if (this.isUpgraded) {
       this.upgrade.write(writer);
       this.histories.write(writer);
-      if (this.upgrade.isLatest) this.wanted.write(writer);
+      if (this.upgrade.isLatest) this.wantedStates.write(writer);
       if (this.upgrade.hasLeases) this.leases.write(writer);
       this.collections.write(writer);
     }
@@ -402,13 +414,13 @@ export class OwnershipMachine implements Application {
     const reader = new ByteReader(bytes);
     const before = this.#vms;
     this.#vms = new Map();
-    this.#boots = new Map();
+    this.#lastBootByHost = new Map();
     const first = reader.number();
     if (first === HOST_TABLE_MARKER) this.hosts.read(reader);
     else this.hosts.resetToInitialVoters();
     this.#highestRetiredEpoch = first === HOST_TABLE_MARKER ? reader.number() : first;
     for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
-      this.#boots.set(reader.name(), { bootCount: reader.number(), nonce: reader.name() });
+      this.#lastBootByHost.set(reader.name(), { bootCount: reader.number(), nonce: reader.name() });
     }
     for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
       const state = readVm(reader);
@@ -425,37 +437,37 @@ export class OwnershipMachine implements Application {
     this.documents.read(reader);
     this.upgrade.read(reader);
     this.histories.read(reader);
-    this.wanted.read(this.upgrade.isLatest ? reader : null);
+    this.wantedStates.read(this.upgrade.isLatest ? reader : null);
     this.leases.read(this.upgrade.hasLeases ? reader : null);
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
-    this.#onHosts();
+    this.#onHostsChanged();
     this.#reportChangesSince(before);
   }
 
   #reportChangesSince(before: ReadonlyMap<string, VmRecord>): void {
     for (const vm of [...new Set([...before.keys(), ...this.#vms.keys()])].sort()) {
-      const [was, now] = [before.get(vm)?.state ?? null, this.get(vm)];
-      if (!isSame(was, now)) this.#onChange(vm, now);
+      const [previous, current] = [before.get(vm)?.state ?? null, this.get(vm)];
+      if (!isSameOwnership(previous, current)) this.#onOwnershipChange(vm, current);
     }
   }
 }
 
-function isOfFormat3(command: OwnershipCommand): boolean {
+function requiresFormat3(command: OwnershipCommand): boolean {
   if (command.type === 'prepare') return command.copiesDisks === true;
   return command.type === 'upgrade' || command.type === 'ran' || command.type === 'batch';
 }
 
-const HOST_COMMANDS: ReadonlySet<OwnershipCommand['type']> = new Set<HostCommand['type']>([
+const HOST_COMMAND_TYPES: ReadonlySet<OwnershipCommand['type']> = new Set<HostCommand['type']>([
   ...(['join', 'locate', 'seat', 'dismiss'] as const),
 ]);
 
 function isHostCommand(command: OwnershipCommand): command is HostCommand {
-  return HOST_COMMANDS.has(command.type);
+  return HOST_COMMAND_TYPES.has(command.type);
 }
 
 /** The hosts that a command names, all of which must be cluster members. */
-function hostsOf(command: OwnershipCommand): readonly string[] {
+function hostsNamedBy(command: OwnershipCommand): readonly string[] {
   return command.type === 'prepare' ? [command.from, command.to] : [command.host];
 }
 
@@ -467,7 +479,7 @@ function refusalAnswer(code: OwnershipRefusal): OwnershipAnswer {
   return { ok: false, code, vm: null };
 }
 
-function isSame(a: VmOwnership | null, b: VmOwnership | null): boolean {
+function isSameOwnership(a: VmOwnership | null, b: VmOwnership | null): boolean {
   if (a === null || b === null) return a === b;
   const [left, right] = [a, b].map((state) => {
     const writer = new ByteWriter();

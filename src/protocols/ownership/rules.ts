@@ -26,7 +26,7 @@ export interface VmRecord {
  * How many aborted migration ids are remembered per VM, to refuse their late commands. This is
  * enough, because a retried command arrives seconds late, not sixteen migrations late.
  */
-const ABORTED_KEPT_MAX = 16;
+const ABORTED_IDS_KEPT_MAX = 16;
 
 export type VmCommand = Exclude<
   OwnershipCommand,
@@ -94,7 +94,7 @@ function unregister(
 function prepare(record: VmRecord, command: Command<'prepare'>): CommandResult {
   const { state } = record;
   const { epoch, migrationId, from, to } = command;
-  if (isDecided(record, migrationId)) return refused('migrationDecided');
+  if (isMigrationDecided(record, migrationId)) return refused('migrationDecided');
   if (state.owner !== from) return refused('otherOwner');
   if (state.epoch !== epoch) return refused('otherEpoch');
   if (from === to) return refused('sameHost');
@@ -102,8 +102,8 @@ function prepare(record: VmRecord, command: Command<'prepare'>): CommandResult {
   if (migration === null) {
     return accepted({ ...record, state: { ...state, migration: { migrationId, to } } });
   }
-  const isSame = migration.migrationId === migrationId && migration.to === to;
-  return isSame ? accepted(record) : refused('migrationPrepared');
+  const isSameMigration = migration.migrationId === migrationId && migration.to === to;
+  return isSameMigration ? accepted(record) : refused('migrationPrepared');
 }
 
 function commit(record: VmRecord, command: Command<'commit'>): CommandResult {
@@ -132,33 +132,35 @@ function abort(record: VmRecord, command: Command<'abort'>): CommandResult {
     // The owner's abort reached the log before the `prepare` command that starts the migration.
     // Remember the abort, so that the late `prepare` is refused.
     if (state.owner !== host) return refused('otherMigration');
-    return accepted(withAborted(record, migrationId));
+    return accepted(withAbortedMigration(record, migrationId));
   }
   if (migration.migrationId !== migrationId) return refused('otherMigration');
   if (host !== state.owner && host !== migration.to) return refused('notDestination');
-  return accepted(withAborted({ ...record, state: { ...state, migration: null } }, migrationId));
+  return accepted(
+    withAbortedMigration({ ...record, state: { ...state, migration: null } }, migrationId),
+  );
 }
 
 function claim({ state, ...record }: VmRecord, command: Command<'claim'>): CommandResult {
   const { vm, epoch, host, operator } = command;
   const { by, owner } = state;
-  const isDone =
+  const isAlreadyClaimed =
     by.type === 'claimed' &&
     state.epoch === epoch + 1 &&
     owner === host &&
     by.operator === operator;
-  if (isDone) return accepted({ state, ...record });
+  if (isAlreadyClaimed) return accepted({ state, ...record });
   if (state.epoch !== epoch) return refused('otherEpoch');
   if (owner === host) return refused('sameHost');
   const claimed = { type: 'claimed', operator, from: owner } as const;
   return accepted(newRecord({ vm, owner: host, epoch: epoch + 1, by: claimed, migration: null }));
 }
 
-function withAborted({ state, aborted }: VmRecord, migrationId: string): VmRecord {
-  return { state, aborted: [...aborted, migrationId].slice(-ABORTED_KEPT_MAX) };
+function withAbortedMigration({ state, aborted }: VmRecord, migrationId: string): VmRecord {
+  return { state, aborted: [...aborted, migrationId].slice(-ABORTED_IDS_KEPT_MAX) };
 }
 
-function isDecided({ state, aborted }: VmRecord, migrationId: string): boolean {
+function isMigrationDecided({ state, aborted }: VmRecord, migrationId: string): boolean {
   return aborted.includes(migrationId) || isOwnedThroughMigration(state, migrationId);
 }
 

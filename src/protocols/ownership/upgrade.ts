@@ -10,15 +10,15 @@
  * early is rejected just as older releases reject any unknown command.
  */
 
-import { UPGRADED_MARK } from '../../ports/ownership/types.ts';
+import { UPGRADED_NONCE_PREFIX } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 
 /**
  * Each agent writes a nonce to the replicated log when it starts. This prefix in the nonce shows
  * that the agent supports data format 3. Nonces of format 2 never have it, because they have only
- * hexadecimal digits after `UPGRADED_MARK`.
+ * hexadecimal digits after `UPGRADED_NONCE_PREFIX`.
  */
-const FORMAT_3_MARK = `${UPGRADED_MARK}v3`;
+const FORMAT_3_MARK = `${UPGRADED_NONCE_PREFIX}v3`;
 /** Ends the nonce of an agent that supports format 4, and precedes the id in its snapshots. */
 const FORMAT_4_MARK = '.v4';
 /** Precedes the mark of format 4 in a nonce, and replaces it in a snapshot with leases. */
@@ -28,12 +28,12 @@ export const LATEST_FORMAT = 5;
 export const DIRECTORY_ID_BYTES = 8;
 export const NONCE_BYTES = 8;
 /** The mark of format 5 takes the place of the other random digits. */
-const NONCE_DIGITS = 2 * NONCE_BYTES - FORMAT_5_MARK.length;
-const IDENTITY = /^[0-9a-f]{32}$/;
+const NONCE_RANDOM_DIGITS = 2 * NONCE_BYTES - FORMAT_5_MARK.length;
+const CLUSTER_ID_PATTERN = /^[0-9a-f]{32}$/;
 
 /** The nonce of one start of an agent. `directoryId` is random, and the same for all starts on one data directory. */
-export function nonceOf(directoryId: string, random: string): string {
-  const digits = random.slice(0, NONCE_DIGITS);
+export function buildStartNonce(directoryId: string, random: string): string {
+  const digits = random.slice(0, NONCE_RANDOM_DIGITS);
   return `${FORMAT_3_MARK}${directoryId}.${digits}${FORMAT_5_MARK}${FORMAT_4_MARK}`;
 }
 
@@ -63,21 +63,21 @@ function supportsLeases(nonce: string): boolean {
   return nonce.endsWith(FORMAT_5_MARK + FORMAT_4_MARK);
 }
 
-export function isIdentity(text: string): boolean {
-  return IDENTITY.test(text);
+export function isClusterId(text: string): boolean {
+  return CLUSTER_ID_PATTERN.test(text);
 }
 
 /** Every host of the cluster, with the nonce of its last start; null for a host that never started. */
 export type HostNonces = () => readonly (readonly [host: string, nonce: string | null])[];
 
-export class Upgrade {
-  readonly #nonces: HostNonces;
-  #identity: string | null = null;
-  #isLatest = false;
+export class FormatUpgrade {
+  readonly #listHostNonces: HostNonces;
+  #clusterId: string | null = null;
+  #hasReachedFormat4 = false;
   #hasLeases = false;
 
   constructor(nonces: HostNonces) {
-    this.#nonces = nonces;
+    this.#listHostNonces = nonces;
   }
 
   /**
@@ -85,12 +85,12 @@ export class Upgrade {
    * Null until the upgrade is in the log, and changed only by a forced recovery.
    */
   get identity(): string | null {
-    return this.#identity;
+    return this.#clusterId;
   }
 
   /** Whether the cluster has reached format 4, the latest to which it upgrades by itself. */
   get isLatest(): boolean {
-    return this.#isLatest;
+    return this.#hasReachedFormat4;
   }
 
   get hasLeases(): boolean {
@@ -100,17 +100,21 @@ export class Upgrade {
   /** The format in use. It is meaningful once the cluster has an id. */
   get format(): number {
     if (this.#hasLeases) return 5;
-    return this.#isLatest ? 4 : 3;
+    return this.#hasReachedFormat4 ? 4 : 3;
   }
 
   /** Whether every host can apply a command about leases. */
   get allowsLeases(): boolean {
-    return this.#hasLeases || (this.#isLatest && this.hostsWithoutLeaseSupport().length === 0);
+    return (
+      this.#hasLeases || (this.#hasReachedFormat4 && this.hostsWithoutLeaseSupport().length === 0)
+    );
   }
 
   /** The hosts whose release may lack leases, including those that never started. */
   hostsWithoutLeaseSupport(): readonly string[] {
-    return this.#nonces().flatMap(([host, nonce]) => (supportsLeases(nonce ?? '') ? [] : host));
+    return this.#listHostNonces().flatMap(([host, nonce]) =>
+      supportsLeases(nonce ?? '') ? [] : host,
+    );
   }
 
   beginLeases(): void {
@@ -122,22 +126,24 @@ export class Upgrade {
    * release is unknown.
    */
   hostsBlockingUpgrade(): readonly string[] {
-    if (this.#isLatest) return [];
-    const supportsNext = (nonce: string): boolean =>
-      this.#identity === null ? directoryIdOf(nonce) !== null : supportsFormat4(nonce);
-    return this.#nonces().flatMap(([host, nonce]) => (supportsNext(nonce ?? '') ? [] : host));
+    if (this.#hasReachedFormat4) return [];
+    const supportsNextFormat = (nonce: string): boolean =>
+      this.#clusterId === null ? directoryIdOf(nonce) !== null : supportsFormat4(nonce);
+    return this.#listHostNonces().flatMap(([host, nonce]) =>
+      supportsNextFormat(nonce ?? '') ? [] : host,
+    );
   }
 
   /** Upgrades as far as every host allows. A cluster that has an id keeps it. */
   apply(identity: string): void {
-    if (!isIdentity(identity) || this.hostsBlockingUpgrade().length > 0) return;
-    this.#identity ??= identity;
-    this.#isLatest = this.hostsBlockingUpgrade().length === 0;
+    if (!isClusterId(identity) || this.hostsBlockingUpgrade().length > 0) return;
+    this.#clusterId ??= identity;
+    this.#hasReachedFormat4 = this.hostsBlockingUpgrade().length === 0;
   }
 
   /** A forced recovery makes another cluster, whose log may lack commits of the old one. */
   replaceIdentity(identity: string): void {
-    this.#identity = identity;
+    this.#clusterId = identity;
   }
 
   /**
@@ -145,8 +151,8 @@ export class Upgrade {
    * and use the same data directory as at its last start.
    */
   acceptsNonce(nonce: string, lastNonce: string | null): boolean {
-    if (this.#identity === null) return true;
-    if (this.#isLatest && !supportsFormat4(nonce)) return false;
+    if (this.#clusterId === null) return true;
+    if (this.#hasReachedFormat4 && !supportsFormat4(nonce)) return false;
     if (this.#hasLeases && !supportsLeases(nonce)) return false;
     const directoryId = directoryIdOf(nonce);
     return directoryId !== null && directoryId === directoryIdOf(lastNonce ?? nonce);
@@ -154,8 +160,8 @@ export class Upgrade {
 
   /** Writes the cluster's id to a snapshot. Call it only after the upgrade has been applied. */
   write(writer: ByteWriter): void {
-    if (this.#isLatest) writer.name(this.#hasLeases ? FORMAT_5_MARK : FORMAT_4_MARK);
-    writer.name(this.#identity ?? '');
+    if (this.#hasReachedFormat4) writer.name(this.#hasLeases ? FORMAT_5_MARK : FORMAT_4_MARK);
+    writer.name(this.#clusterId ?? '');
   }
 
   /**
@@ -165,7 +171,7 @@ export class Upgrade {
   read(reader: ByteReader): void {
     const first = reader.isWhole ? null : reader.name();
     this.#hasLeases = first === FORMAT_5_MARK;
-    this.#isLatest = this.#hasLeases || first === FORMAT_4_MARK;
-    this.#identity = this.#isLatest ? reader.name() : first;
+    this.#hasReachedFormat4 = this.#hasLeases || first === FORMAT_4_MARK;
+    this.#clusterId = this.#hasReachedFormat4 ? reader.name() : first;
   }
 }

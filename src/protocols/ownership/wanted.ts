@@ -7,27 +7,27 @@
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { OwnershipRefusal } from '../../ports/ownership/types.ts';
 import {
-  ENDINGS,
-  type Ending,
+  RUN_ENDINGS,
   type RunEnd,
-  type WantedCommand,
+  type RunEnding,
+  type RunStatusCommand,
 } from '../../ports/ownership/wanted.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 
-export function isEnding(value: unknown): value is Ending {
-  return ENDINGS.includes(value as Ending);
+export function isEnding(value: unknown): value is RunEnding {
+  return RUN_ENDINGS.includes(value as RunEnding);
 }
 
-export function supersedes(end: RunEnd, recordedEnd: RunEnd | null): boolean {
+export function supersedesRunEnd(end: RunEnd, recordedEnd: RunEnd | null): boolean {
   if (recordedEnd === null) return true;
   return (
     (end.epoch - recordedEnd.epoch ||
-      ENDINGS.indexOf(end.ending) - ENDINGS.indexOf(recordedEnd.ending)) > 0
+      RUN_ENDINGS.indexOf(end.ending) - RUN_ENDINGS.indexOf(recordedEnd.ending)) > 0
   );
 }
 
 /** False if the VM has run since, or another host has taken it. A stop counts from any host. */
-export function isCurrent(end: RunEnd, history: VmHistory | null): boolean {
+export function isRunEndCurrent(end: RunEnd, history: VmHistory | null): boolean {
   if (history === null || end.epoch > history.lastEpoch || hasRunSince(end, history.ranEpoch))
     return false;
   return end.ending === 'stopped' || end.host === history.lastOwner;
@@ -38,83 +38,86 @@ function hasRunSince({ epoch, ending }: RunEnd, ranEpoch: number): boolean {
 }
 
 export class WantedStates {
-  #ends = new Map<string, RunEnd>();
-  #obstacles = new Map<string, string>();
+  #runEndByVm = new Map<string, RunEnd>();
+  #startObstacleByVm = new Map<string, string>();
 
   /** The defined VMs that have ended, and have not run since. */
   get ends(): ReadonlyMap<string, RunEnd> {
-    return this.#ends;
+    return this.#runEndByVm;
   }
 
   get obstacles(): ReadonlyMap<string, string> {
-    return this.#obstacles;
+    return this.#startObstacleByVm;
   }
 
   /** Unless `trustsHosts`, only the VM's own host may speak of it. Returns null on success. */
   apply(
-    command: WantedCommand,
+    command: RunStatusCommand,
     history: VmHistory | null,
     trustsHosts: boolean,
   ): OwnershipRefusal | null {
     const { vm, host } = command;
-    const recordedEnd = this.#ends.get(vm) ?? null;
+    const recordedEnd = this.#runEndByVm.get(vm) ?? null;
     if (!trustsHosts && host !== history?.lastOwner && host !== recordedEnd?.host)
       return 'otherOwner';
     if (command.type === 'waits') {
-      this.#obstacles.set(vm, command.obstacle);
+      this.#startObstacleByVm.set(vm, command.obstacle);
       return null;
     }
-    if (!isCurrent(command, history)) return 'otherEpoch';
-    if (!supersedes(command, recordedEnd)) return null;
+    if (!isRunEndCurrent(command, history)) return 'otherEpoch';
+    if (!supersedesRunEnd(command, recordedEnd)) return null;
     const { epoch, ending, bootId } = command;
-    this.#ends.set(vm, { host, epoch, ending, bootId });
-    this.#obstacles.delete(vm);
+    this.#runEndByVm.set(vm, { host, epoch, ending, bootId });
+    this.#startObstacleByVm.delete(vm);
     return null;
   }
 
   recordRun(vm: string, ranEpoch: number): void {
-    const end = this.#ends.get(vm);
+    const end = this.#runEndByVm.get(vm);
     if (end === undefined || hasRunSince(end, ranEpoch)) this.forget(vm);
   }
 
   /** Whoever claims a VM decides whether it starts, but a failover yields to a stop that came first. */
   recordClaim(vm: string, epoch: number, operator: string): void {
-    const end = this.#ends.get(vm);
+    const end = this.#runEndByVm.get(vm);
     this.forget(vm);
     const isStopped = end?.ending === 'stopped' && end.epoch === epoch - 1;
-    if (isStopped && operator === 'fencing') this.#ends.set(vm, end);
+    if (isStopped && operator === 'fencing') this.#runEndByVm.set(vm, end);
   }
 
   forget(vm: string): void {
-    this.#ends.delete(vm);
-    this.#obstacles.delete(vm);
+    this.#runEndByVm.delete(vm);
+    this.#startObstacleByVm.delete(vm);
   }
 
   write(writer: ByteWriter): void {
-    writer.list([...this.#ends], ([vm, end]) => writeEnd(writer.name(vm), end));
-    writer.list([...this.#obstacles], ([vm, obstacle]) => writer.name(vm).text(obstacle));
+    writer.list([...this.#runEndByVm], ([vm, end]) => writeRunEnd(writer.name(vm), end));
+    writer.list([...this.#startObstacleByVm], ([vm, obstacle]) => writer.name(vm).text(obstacle));
   }
 
   /** `reader` is null for a snapshot of an earlier format. */
   read(reader: ByteReader | null): void {
-    this.#ends = new Map(reader?.list(() => [reader.name(), readEnd(reader)]));
-    this.#obstacles = new Map(reader?.list(() => [reader.name(), reader.name()]));
+    this.#runEndByVm = new Map(reader?.list(() => [reader.name(), readRunEnd(reader)]));
+    this.#startObstacleByVm = new Map(reader?.list(() => [reader.name(), reader.name()]));
   }
 }
 
-export function writeEnd(writer: ByteWriter, { host, epoch, ending, bootId }: RunEnd): ByteWriter {
+export function writeRunEnd(
+  writer: ByteWriter,
+  { host, epoch, ending, bootId }: RunEnd,
+): ByteWriter {
   return writer
     .name(host)
     .number(epoch)
-    .byte(ENDINGS.indexOf(ending))
+    .byte(RUN_ENDINGS.indexOf(ending))
     .name(bootId ?? '');
 }
 
-export function readEnd(reader: ByteReader): RunEnd {
+export function readRunEnd(reader: ByteReader): RunEnd {
   return {
     host: reader.name(),
     epoch: reader.number(),
-    ending: ENDINGS[reader.byte()] ?? reader.markDamaged('stopped'),
+    ending: RUN_ENDINGS[reader.byte()] ?? reader.markDamaged('stopped'),
     bootId: reader.name() || null,
   };
 }

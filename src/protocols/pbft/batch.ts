@@ -3,37 +3,43 @@
  */
 import { dwcp } from '#wire';
 import { allOrNull, decodeStatement, signedFromWire } from './statement.ts';
-import type { Domain, MemberId, Request, Signed } from './types.ts';
+import type { MemberId, Request, SignedStatement, SigningDomain } from './types.ts';
 
 export interface BatchedRequest {
   readonly member: MemberId;
   readonly request: Request;
-  readonly signed: Signed;
+  readonly signed: SignedStatement;
 }
 
 /** The null request, which fills a gap in the sequence numbers after a view change. */
 export const NULL_BATCH: Uint8Array = new Uint8Array();
 
-export function encodeBatch(requests: readonly Signed[]): Uint8Array {
+export function encodeBatch(requests: readonly SignedStatement[]): Uint8Array {
   return dwcp.PbftBatch.encode({ requests: [...requests] }).finish();
 }
 
 /** A decode cache, because a batch is decoded when it is proposed and again when it executes. */
-const readBatches = new WeakMap<
+const decodedBatchCache = new WeakMap<
   Uint8Array,
-  { domain: Domain; requests: readonly BatchedRequest[] | null }
+  { domain: SigningDomain; requests: readonly BatchedRequest[] | null }
 >();
 
 /** Returns null if the batch is malformed or contains anything but requests. */
-export function decodeBatch(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | null {
-  const cachedBatch = readBatches.get(bytes);
+export function decodeBatch(
+  domain: SigningDomain,
+  bytes: Uint8Array,
+): readonly BatchedRequest[] | null {
+  const cachedBatch = decodedBatchCache.get(bytes);
   if (cachedBatch?.domain === domain) return cachedBatch.requests;
-  const requests = decode(domain, bytes);
-  readBatches.set(bytes, { domain, requests });
+  const requests = decodeBatchUncached(domain, bytes);
+  decodedBatchCache.set(bytes, { domain, requests });
   return requests;
 }
 
-function decode(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | null {
+function decodeBatchUncached(
+  domain: SigningDomain,
+  bytes: Uint8Array,
+): readonly BatchedRequest[] | null {
   try {
     const signed = allOrNull((dwcp.PbftBatch.decode(bytes).requests ?? []).map(signedFromWire));
     return allOrNull((signed ?? [null]).map((each) => each && decodeRequest(domain, each)));
@@ -42,7 +48,7 @@ function decode(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | 
   }
 }
 
-function decodeRequest(domain: Domain, signed: Signed): BatchedRequest | null {
+function decodeRequest(domain: SigningDomain, signed: SignedStatement): BatchedRequest | null {
   const statement = decodeStatement(domain, signed.statement);
   if (statement?.body.type !== 'request') return null;
   return { member: statement.member, request: statement.body, signed };

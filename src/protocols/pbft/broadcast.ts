@@ -7,7 +7,7 @@
 import type { PendingStatement } from './pending-statements.ts';
 import type { PbftState } from './state.ts';
 import { encodeStatement } from './statement.ts';
-import type { Body, StatementMessage } from './types.ts';
+import type { StatementBody, StatementMessage } from './types.ts';
 
 /**
  * Signs and broadcasts a protocol message once all records written so far are durable. Call
@@ -15,10 +15,13 @@ import type { Body, StatementMessage } from './types.ts';
  */
 export function broadcastStatement(
   state: PbftState,
-  body: Body,
+  body: StatementBody,
   attachments: Partial<PendingStatement['attachments']> = {},
 ): void {
-  const statement = encodeStatement(state.rules.domain, { member: state.self, body });
+  const statement = encodeStatement(state.validationParameters.domain, {
+    member: state.self,
+    body,
+  });
   state.pendingStatements.add({
     body,
     statement,
@@ -28,7 +31,7 @@ export function broadcastStatement(
       proposalSignature: attachments.proposalSignature ?? null,
     },
     // A request is not a vote, so it need not wait for the disk.
-    token: body.type === 'request' ? 0 : state.lastWriteToken,
+    requiredWriteToken: body.type === 'request' ? 0 : state.lastWriteToken,
   });
 }
 
@@ -42,17 +45,17 @@ export function onSigned(state: PbftState, id: number, signature: Uint8Array): v
     // crash would be equivocation.
     state.unsentNewView = { statement: pending.statement, signature };
     state.persist({ type: 'entered', newView: state.unsentNewView });
-    pending.token = state.lastWriteToken;
+    pending.requiredWriteToken = state.lastWriteToken;
   }
-  publish(state);
+  broadcastReadyStatements(state);
 }
 
 export function onPersisted(state: PbftState, token: number): void {
   state.durableToken = token;
-  publish(state);
+  broadcastReadyStatements(state);
 }
 
-function publish(state: PbftState): void {
+function broadcastReadyStatements(state: PbftState): void {
   for (const { body, statement, signature, attachments } of state.pendingStatements.takeReady(
     state.durableToken,
   )) {
@@ -73,15 +76,15 @@ function publish(state: PbftState): void {
  * Whether an outgoing message is obsolete, because the view changed while it was waiting to be
  * signed or for a disk write.
  */
-function isObsolete({ view, active }: PbftState, body: Body): boolean {
+function isObsolete({ view, isViewActive }: PbftState, body: StatementBody): boolean {
   switch (body.type) {
     case 'request':
     case 'checkpoint':
       return false;
     case 'viewChange':
     case 'newView':
-      return body.view !== view || active;
+      return body.view !== view || isViewActive;
     default:
-      return body.vote.view !== view || !active;
+      return body.vote.view !== view || !isViewActive;
   }
 }

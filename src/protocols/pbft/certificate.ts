@@ -1,16 +1,24 @@
 /** Quorum certificates, which anyone with the replicas' public keys can verify. */
 
 import type { SignatureCheck } from '../../ports/group/signatures.ts';
-import { quorumOf } from '../consensus/quorum.ts';
+import { pbftQuorumOf } from '../consensus/quorum.ts';
 import { primaryOf } from './primary.ts';
-import { decodeStatement, voteStatement } from './statement.ts';
-import type { Body, Certificate, Domain, MemberId, Signed, ViewChange, VoteType } from './types.ts';
+import { decodeStatement, encodeVoteStatement } from './statement.ts';
+import type {
+  Certificate,
+  MemberId,
+  SignedStatement,
+  SigningDomain,
+  StatementBody,
+  ViewChange,
+  VoteType,
+} from './types.ts';
 
 /** The parameters of one PBFT group, against which messages and certificates are validated. */
 export interface ValidationParameters {
-  readonly domain: Domain;
+  readonly domain: SigningDomain;
   readonly members: number;
-  readonly checkpointEvery: number;
+  readonly batchesPerCheckpoint: number;
   readonly window: number;
 }
 
@@ -18,14 +26,14 @@ export interface ValidationParameters {
  * Whether a quorum of distinct replicas signed. A duplicate signer makes the certificate invalid.
  */
 export function hasQuorum({ signatures }: Certificate, members: number): boolean {
-  if (signatures.length < quorumOf(members) || signatures.length > members) return false;
+  if (signatures.length < pbftQuorumOf(members) || signatures.length > members) return false;
   const signers = signatures.map(({ member }) => member);
   return signers.every((member, at) => member <= members && signers.indexOf(member) === at);
 }
 
 export function signatureCheckOf(
   member: MemberId,
-  { statement, signature }: Signed,
+  { statement, signature }: SignedStatement,
 ): SignatureCheck {
   return { member, statement, signature };
 }
@@ -34,7 +42,7 @@ export function signatureCheckOf(
  * The signatures to verify. A prepared certificate has the primary's PRE-PREPARE and the backups'
  * PREPAREs. In other certificates, all votes have the same type.
  */
-export function certificateChecks(
+export function certificateSignatureChecks(
   { domain, members }: ValidationParameters,
   { vote, signatures }: Certificate,
   type: Exclude<VoteType, 'prePrepare'>,
@@ -42,20 +50,27 @@ export function certificateChecks(
   const primary = type === 'prepare' ? primaryOf(vote.view, members) : null;
   return signatures.map(({ member, signature }) => {
     const statementType = member === primary ? 'prePrepare' : type;
-    return { member, statement: voteStatement(domain, member, statementType, vote), signature };
+    return {
+      member,
+      statement: encodeVoteStatement(domain, member, statementType, vote),
+      signature,
+    };
   });
 }
 
 /** A prepared certificate must include the primary's PRE-PREPARE, however many backups signed. */
-export function isPrepared(certificate: Certificate, members: number): boolean {
+export function isPreparedCertificate(certificate: Certificate, members: number): boolean {
   const primary = primaryOf(certificate.vote.view, members);
-  const isProposed = certificate.signatures.some(({ member }) => member === primary);
-  return certificate.vote.view > 0 && isProposed && hasQuorum(certificate, members);
+  const hasPrimarySignature = certificate.signatures.some(({ member }) => member === primary);
+  return certificate.vote.view > 0 && hasPrimarySignature && hasQuorum(certificate, members);
 }
 
-export function isStable(certificate: Certificate, rules: ValidationParameters): boolean {
+export function isStableCertificate(
+  certificate: Certificate,
+  rules: ValidationParameters,
+): boolean {
   const { view, sequence } = certificate.vote;
-  const isCheckpoint = view === 0 && sequence % rules.checkpointEvery === 0;
+  const isCheckpoint = view === 0 && sequence % rules.batchesPerCheckpoint === 0;
   return isCheckpoint && hasQuorum(certificate, rules.members);
 }
 
@@ -64,21 +79,27 @@ function isValidViewChange(
   { view, stable, prepared }: ViewChange,
   rules: ValidationParameters,
 ): boolean {
-  if (stable !== null && !isStable(stable, rules)) return false;
-  const low = stable?.vote.sequence ?? 0;
-  let last = low;
+  if (stable !== null && !isStableCertificate(stable, rules)) return false;
+  const lowWatermark = stable?.vote.sequence ?? 0;
+  let previousSequence = lowWatermark;
   for (const certificate of prepared) {
     const { vote } = certificate;
-    const isInPlace = vote.sequence > last && vote.sequence <= low + rules.window;
-    if (!isInPlace || vote.view >= view || !isPrepared(certificate, rules.members)) return false;
-    last = vote.sequence;
+    const isInOrderAndWindow =
+      vote.sequence > previousSequence && vote.sequence <= lowWatermark + rules.window;
+    if (
+      !isInOrderAndWindow ||
+      vote.view >= view ||
+      !isPreparedCertificate(certificate, rules.members)
+    )
+      return false;
+    previousSequence = vote.sequence;
   }
   return true;
 }
 
 export interface SignedViewChange {
   readonly member: MemberId;
-  readonly signed: Signed;
+  readonly signed: SignedStatement;
   readonly viewChange: ViewChange;
 }
 
@@ -88,26 +109,28 @@ export interface SignedViewChange {
  */
 export function decodeViewChanges(
   view: number,
-  signed: readonly Signed[],
+  signed: readonly SignedStatement[],
   rules: ValidationParameters,
 ): readonly SignedViewChange[] | null {
-  const all: SignedViewChange[] = [];
+  const viewChanges: SignedViewChange[] = [];
   for (const each of signed) {
     const statement = decodeStatement(rules.domain, each.statement);
     const viewChange = statement?.body;
     if (statement === null || viewChange?.type !== 'viewChange') return null;
     if (statement.member > rules.members) return null;
     if (viewChange.view !== view || !isValidViewChange(viewChange, rules)) return null;
-    all.push({ member: statement.member, signed: each, viewChange });
+    viewChanges.push({ member: statement.member, signed: each, viewChange });
   }
-  const members = new Set(all.map(({ member }) => member));
-  return members.size === all.length && members.size >= quorumOf(rules.members) ? all : null;
+  const members = new Set(viewChanges.map(({ member }) => member));
+  return members.size === viewChanges.length && members.size >= pbftQuorumOf(rules.members)
+    ? viewChanges
+    : null;
 }
 
 /** Whether a correct replica could have sent this statement. Does not verify signatures. */
 export function isValidStatement(
   member: MemberId,
-  body: Body,
+  body: StatementBody,
   rules: ValidationParameters,
 ): boolean {
   switch (body.type) {
@@ -121,7 +144,7 @@ export function isValidStatement(
         decodeViewChanges(body.view, body.viewChanges, rules) !== null
       );
     case 'checkpoint':
-      return body.vote.sequence % rules.checkpointEvery === 0;
+      return body.vote.sequence % rules.batchesPerCheckpoint === 0;
     case 'commit':
       return true;
     default:
@@ -132,13 +155,15 @@ export function isValidStatement(
 
 /** The signatures to verify inside a VIEW-CHANGE or NEW-VIEW, not including the message's own. */
 export function nestedSignatureChecks(
-  body: Body,
+  body: StatementBody,
   rules: ValidationParameters,
 ): readonly SignatureCheck[] {
   const checks: SignatureCheck[] = [];
   if (body.type === 'viewChange') {
-    if (body.stable !== null) checks.push(...certificateChecks(rules, body.stable, 'checkpoint'));
-    for (const each of body.prepared) checks.push(...certificateChecks(rules, each, 'prepare'));
+    if (body.stable !== null)
+      checks.push(...certificateSignatureChecks(rules, body.stable, 'checkpoint'));
+    for (const each of body.prepared)
+      checks.push(...certificateSignatureChecks(rules, each, 'prepare'));
   } else if (body.type === 'newView') {
     for (const each of decodeViewChanges(body.view, body.viewChanges, rules) ?? []) {
       checks.push(

@@ -1,17 +1,17 @@
 /** Dispatches a verified statement, a peer's or our own, to its handler. */
 
-import { settleRequests } from './execution.ts';
+import { settleExecutedRequests } from './execution.ts';
 import { onCommit, onOwnProposalSigned, onPrePrepare, onPrepare } from './ordering.ts';
 import { onCheckpointVote } from './recovery/checkpoint.ts';
 import type { PbftState } from './state.ts';
-import type { Body, MemberId, Request, StatementMessage, VoteType } from './types.ts';
+import type { MemberId, Request, StatementBody, StatementMessage, VoteType } from './types.ts';
 import { onNewView } from './views/new-view.ts';
 import { onViewChange } from './views/view-change.ts';
 
 export function dispatchStatement(
   state: PbftState,
   member: MemberId,
-  body: Body,
+  body: StatementBody,
   message: StatementMessage,
 ): void {
   const { signed } = message;
@@ -30,7 +30,7 @@ export function dispatchStatement(
 function onVote(
   state: PbftState,
   member: MemberId,
-  { type, vote }: Extract<Body, { readonly type: VoteType }>,
+  { type, vote }: Extract<StatementBody, { readonly type: VoteType }>,
   signature: Uint8Array,
 ): void {
   switch (type) {
@@ -53,15 +53,15 @@ function onRequest(
   request: Request,
   message: StatementMessage,
 ): void {
-  const { own } = state;
-  if (member === state.self && own.outstanding?.number === request.number) {
-    own.outstanding.message = message;
-    settleRequests(state);
+  const { ownRequests } = state;
+  if (member === state.self && ownRequests.outstanding?.number === request.number) {
+    ownRequests.outstanding.message = message;
+    settleExecutedRequests(state);
   }
-  const pendingRequestNumber = state.pending.get(member)?.request.number ?? 0;
+  const pendingRequestNumber = state.pendingRequests.get(member)?.request.number ?? 0;
   if (request.number <= pendingRequestNumber || state.machine.isExecuted(member, request)) return;
-  state.pending.delete(member);
-  state.pending.set(member, {
+  state.pendingRequests.delete(member);
+  state.pendingRequests.set(member, {
     request,
     signed: message.signed,
     sinceUs: state.nowUs,

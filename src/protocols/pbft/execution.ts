@@ -4,32 +4,34 @@ import { takeCheckpoint } from './recovery/checkpoint.ts';
 import type { PbftState } from './state.ts';
 
 export function executeCommitted(state: PbftState): void {
-  while (state.transfer?.isOfDamagedState !== true) {
-    const sequence = state.executed + 1;
+  while (state.transfer?.repairsDivergedState !== true) {
+    const sequence = state.lastExecutedSequence + 1;
     const certificate = state.slots.find(sequence)?.committed ?? null;
     const batch = certificate === null ? undefined : state.batches.get(certificate.vote.digest);
     if (certificate === null || batch === undefined) return;
-    for (const { member, request } of decodeBatch(state.rules.domain, batch) ?? []) {
+    for (const { member, request } of decodeBatch(state.validationParameters.domain, batch) ?? []) {
       state.machine.execute(member, request);
     }
-    state.executed = sequence;
+    state.lastExecutedSequence = sequence;
     // This view makes progress, so reset the view change backoff.
-    if (state.active) state.failedViews = 0;
+    if (state.isViewActive) state.failedViewCount = 0;
     state.emit({ type: 'executed', certificate });
     state.sendToListeners({ type: 'committed', certificate, batch });
-    settleRequests(state);
+    settleExecutedRequests(state);
     if (sequence % state.limits.checkpointEvery === 0) takeCheckpoint(state, sequence);
   }
 }
 
 /** Drops executed requests and answers our own. Called after execution or a state transfer. */
-export function settleRequests(state: PbftState): void {
-  for (const [member, { request }] of state.pending) {
+export function settleExecutedRequests(state: PbftState): void {
+  for (const [member, { request }] of state.pendingRequests) {
     if (!state.machine.isExecuted(member, request)) continue;
-    state.pending.delete(member);
-    state.stuck = null;
+    state.pendingRequests.delete(member);
+    state.stallReason = null;
   }
-  for (const [requestId, answer] of state.own.answers(state.machine.lastExecutedOf(state.self))) {
+  for (const [requestId, answer] of state.ownRequests.answers(
+    state.machine.lastExecutedOf(state.self),
+  )) {
     state.emit({ type: 'answered', requestId, answer });
   }
 }

@@ -1,7 +1,7 @@
 import { assert } from '../../util/assert.ts';
 import type { PbftLimits, PbftTiming } from './types.ts';
 
-export const PBFT_TIMING: PbftTiming = { requestUs: 1_000_000, statusUs: 200_000 };
+export const PBFT_TIMING: PbftTiming = { requestTimeoutUs: 1_000_000, statusIntervalUs: 200_000 };
 
 /**
  * The default PBFT limits. `window`, the number of sequence numbers in progress, is small because a
@@ -18,9 +18,12 @@ export const PBFT_LIMITS: PbftLimits = {
 };
 
 export function checkedLimits(limits: Partial<PbftLimits> = {}): PbftLimits {
-  const all = { ...PBFT_LIMITS, ...limits };
-  assert(all.window >= 2 * all.checkpointEvery, 'the window holds two checkpoints');
-  assert(all.requestBytes <= all.batchBytes, 'a batch has room for a request');
-  assert(Object.values(all).every(Number.isSafeInteger), 'limits are whole numbers');
-  return all;
+  const mergedLimits = { ...PBFT_LIMITS, ...limits };
+  assert(
+    mergedLimits.window >= 2 * mergedLimits.checkpointEvery,
+    'the window holds two checkpoints',
+  );
+  assert(mergedLimits.requestBytes <= mergedLimits.batchBytes, 'a batch has room for a request');
+  assert(Object.values(mergedLimits).every(Number.isSafeInteger), 'limits are whole numbers');
+  return mergedLimits;
 }

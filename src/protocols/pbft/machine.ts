@@ -4,7 +4,7 @@
  */
 import { dwcp } from '#wire';
 import { assert } from '../../util/assert.ts';
-import { isNumber } from './statement.ts';
+import { isPositiveCounter } from './statement.ts';
 import type { MemberId, PbftApplication, Request } from './types.ts';
 
 export interface ExecutedRequest {
@@ -14,18 +14,18 @@ export interface ExecutedRequest {
 
 export class PbftMachine {
   readonly #application: PbftApplication;
-  #lastExecuted: Map<MemberId, ExecutedRequest> = new Map();
+  #lastExecutedByMember: Map<MemberId, ExecutedRequest> = new Map();
 
   constructor(application: PbftApplication) {
     this.#application = application;
   }
 
   lastExecutedOf(member: MemberId): ExecutedRequest | null {
-    return this.#lastExecuted.get(member) ?? null;
+    return this.#lastExecutedByMember.get(member) ?? null;
   }
 
   isExecuted(member: MemberId, { number }: Pick<Request, 'number'>): boolean {
-    return number <= (this.#lastExecuted.get(member)?.number ?? 0);
+    return number <= (this.#lastExecutedByMember.get(member)?.number ?? 0);
   }
 
   execute(member: MemberId, request: Request): void {
@@ -35,11 +35,11 @@ export class PbftMachine {
     const answers = request.operations.map((each) =>
       each.length === 0 ? each : this.#application.execute(each, member),
     );
-    this.#lastExecuted.set(member, { number: request.number, answers });
+    this.#lastExecutedByMember.set(member, { number: request.number, answers });
   }
 
   encode(): Uint8Array {
-    const executed = [...this.#lastExecuted]
+    const executed = [...this.#lastExecutedByMember]
       .sort(([a], [b]) => a - b)
       .map(([member, { number, answers }]) => ({ member, number, answers: [...answers] }));
     const application = this.#application.encode();
@@ -49,9 +49,12 @@ export class PbftMachine {
   /** Replaces the whole state. `state` must come from `encode`. */
   restore(state: Uint8Array): void {
     const { served: executed, application } = dwcp.PbftState.decode(state);
-    this.#lastExecuted = new Map(
+    this.#lastExecutedByMember = new Map(
       (executed ?? []).map(({ member, number, answers }) => {
-        assert(isNumber(member) && isNumber(number), 'the digest of the state was checked');
+        assert(
+          isPositiveCounter(member) && isPositiveCounter(number),
+          'the digest of the state was checked',
+        );
         return [member, { number, answers: answers ?? [] }];
       }),
     );

@@ -2,37 +2,37 @@
 import { encodeBatch } from './batch.ts';
 import { broadcastStatement } from './broadcast.ts';
 import { broadcastConflictingVotes } from './evidence/conflicting-votes.ts';
-import { keepNewest, type Slot, signaturesFor } from './slots.ts';
+import { keepNewestVote, matchingSignatures, type Slot } from './slots.ts';
 import type { EarlyProposal, PbftState } from './state.ts';
-import type { Digest, MemberId, Signed, Vote } from './types.ts';
-import { fitsOrder } from './views/new-view-order.ts';
+import type { Digest, MemberId, SignedStatement, Vote } from './types.ts';
+import { agreesWithNewView } from './views/new-view-order.ts';
 
 /** The primary proposes as soon as no batch is in flight, so batches grow only under load. */
-export function propose(state: PbftState): void {
-  const isBusy = state.nextSequence - 1 > state.executed;
-  if (!state.isPrimary || isBusy || !state.isInWindow(state.nextSequence)) return;
-  const requests = takePending(state);
+export function proposeNextBatch(state: PbftState): void {
+  const isBatchInFlight = state.nextSequence - 1 > state.lastExecutedSequence;
+  if (!state.isPrimary || isBatchInFlight || !state.isInWindow(state.nextSequence)) return;
+  const requests = takeUnproposedRequests(state);
   if (requests.length === 0) return;
   const batch = encodeBatch(requests);
   const vote = { view: state.view, sequence: state.nextSequence, digest: state.digest(batch) };
   state.nextSequence += 1;
   state.batches.set(vote.digest, batch);
-  proposeVote(state, vote, batch);
+  sendPrePrepare(state, vote, batch);
 }
 
 /**
  * Sends the primary's PRE-PREPARE. `batch` is null if the batch is carried over from an earlier
  * view, in which case replicas that lack it will fetch it.
  */
-export function proposeVote(state: PbftState, vote: Vote, batch: Uint8Array | null): void {
-  accept(state, vote, null);
+export function sendPrePrepare(state: PbftState, vote: Vote, batch: Uint8Array | null): void {
+  acceptProposal(state, vote, null);
   broadcastStatement(state, { type: 'prePrepare', vote }, { batch });
 }
 
-function takePending(state: PbftState): readonly Signed[] {
-  const taken: Signed[] = [];
+function takeUnproposedRequests(state: PbftState): readonly SignedStatement[] {
+  const taken: SignedStatement[] = [];
   let bytes = 0;
-  for (const pending of state.pending.values()) {
+  for (const pending of state.pendingRequests.values()) {
     if (pending.proposedInView === state.view) continue;
     bytes += pending.signed.statement.length;
     if (taken.length > 0 && bytes > state.limits.batchBytes) break;
@@ -49,16 +49,16 @@ function takePending(state: PbftState): readonly Signed[] {
 export function onPrePrepare(state: PbftState, proposal: EarlyProposal): void {
   const { view, sequence, digest } = proposal.vote;
   if (view < state.view || !state.isInWindow(sequence)) return;
-  const isProcessable = view === state.view && state.active && state.batches.has(digest);
+  const isProcessable = view === state.view && state.isViewActive && state.batches.has(digest);
   if (!isProcessable) {
     const earlyMessage = state.earlyProposals.get(sequence);
     // Only one proposal is buffered per sequence number. Prefer the earliest view that is not over,
     // or a faulty replica could displace real proposals with ones for far-future views.
-    const isNearer =
+    const shouldReplaceBuffered =
       earlyMessage === undefined ||
       earlyMessage.vote.view < state.view ||
       view <= earlyMessage.vote.view;
-    if (isNearer) state.earlyProposals.set(sequence, proposal);
+    if (shouldReplaceBuffered) state.earlyProposals.set(sequence, proposal);
     return;
   }
   state.earlyProposals.delete(sequence);
@@ -66,8 +66,8 @@ export function onPrePrepare(state: PbftState, proposal: EarlyProposal): void {
   // Accept only the first proposal per view. `evidence/equivocation-detector.ts` detects a conflicting second
   // one.
   if (accepted?.vote.view === view) return;
-  if (state.order !== null && !fitsOrder(state.order, proposal.vote)) return;
-  accept(state, proposal.vote, proposal.signature);
+  if (state.newViewOrder !== null && !agreesWithNewView(state.newViewOrder, proposal.vote)) return;
+  acceptProposal(state, proposal.vote, proposal.signature);
   const { signature: proposalSignature } = proposal;
   broadcastStatement(state, { type: 'prepare', vote: proposal.vote }, { proposalSignature });
 }
@@ -76,15 +76,15 @@ export function retryBufferedProposals(state: PbftState): void {
   for (const proposal of [...state.earlyProposals.values()]) onPrePrepare(state, proposal);
 }
 
-function accept(state: PbftState, vote: Vote, signature: Uint8Array | null): void {
+function acceptProposal(state: PbftState, vote: Vote, signature: Uint8Array | null): void {
   const slot = state.slotAt(vote.sequence);
   slot.accepted = { vote, signature };
   broadcastConflictingVotes(state, slot);
-  recordBatch(state, vote.digest);
+  persistBatchOnce(state, vote.digest);
   state.persist({ type: 'accepted', vote, signature });
 }
 
-function recordBatch(state: PbftState, digest: Digest): void {
+function persistBatchOnce(state: PbftState, digest: Digest): void {
   const bytes = state.batches.get(digest);
   if (bytes === undefined || bytes.length === 0 || state.persistedBatches.has(digest)) return;
   state.persistedBatches.add(digest);
@@ -106,7 +106,7 @@ export function onPrepare(
 ): void {
   if (!state.isInWindow(vote.sequence)) return;
   const slot = state.slotAt(vote.sequence);
-  keepNewest(slot.prepares, member, { vote, signature });
+  keepNewestVote(slot.prepares, member, { vote, signature });
   commitIfPrepared(state, slot);
 }
 
@@ -116,12 +116,15 @@ export function onPrepare(
  */
 export function commitIfPrepared(state: PbftState, slot: Slot): void {
   const { accepted, prepared } = slot;
-  if (accepted === null || accepted.signature === null || !state.active) return;
+  if (accepted === null || accepted.signature === null || !state.isViewActive) return;
   const { vote, signature } = accepted;
   if (vote.view !== state.view || prepared?.vote.view === vote.view) return;
-  const backups = signaturesFor(slot.prepares, vote.view, vote.digest);
-  if (backups.length + 1 < state.quorum) return;
-  const signatures = [{ member: state.primary, signature }, ...backups.slice(0, state.quorum - 1)];
+  const backupSignatures = matchingSignatures(slot.prepares, vote.view, vote.digest);
+  if (backupSignatures.length + 1 < state.quorum) return;
+  const signatures = [
+    { member: state.primary, signature },
+    ...backupSignatures.slice(0, state.quorum - 1),
+  ];
   slot.prepared = { vote, signatures };
   state.persist({ type: 'prepared', certificate: slot.prepared });
   broadcastStatement(state, { type: 'commit', vote });
@@ -135,8 +138,8 @@ export function onCommit(
 ): void {
   if (!state.isInWindow(vote.sequence)) return;
   const slot = state.slotAt(vote.sequence);
-  keepNewest(slot.commits, member, { vote, signature });
+  keepNewestVote(slot.commits, member, { vote, signature });
   if (slot.committed !== null) return;
-  const signatures = signaturesFor(slot.commits, vote.view, vote.digest);
+  const signatures = matchingSignatures(slot.commits, vote.view, vote.digest);
   if (signatures.length >= state.quorum) slot.committed = { vote, signatures };
 }

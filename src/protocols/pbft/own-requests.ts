@@ -20,9 +20,9 @@ interface OutstandingRequest {
 const REQUEST_NUMBERS_PER_BOOT = 2 ** 28;
 
 export class OwnRequests {
-  readonly #bytesMax: number;
-  readonly #queue: Command[] = [];
-  #number: number;
+  readonly #requestBytesMax: number;
+  readonly #queuedCommands: Command[] = [];
+  #lastRequestNumber: number;
   outstanding: OutstandingRequest | null = null;
 
   constructor(bootCount: number, bytesMax: number) {
@@ -30,30 +30,30 @@ export class OwnRequests {
       Number.isSafeInteger(bootCount) && bootCount > 0 && bootCount < 2 ** 20,
       'the boot count is in range',
     );
-    this.#number = bootCount * REQUEST_NUMBERS_PER_BOOT;
-    this.#bytesMax = bytesMax;
+    this.#lastRequestNumber = bootCount * REQUEST_NUMBERS_PER_BOOT;
+    this.#requestBytesMax = bytesMax;
   }
 
   get count(): number {
-    return this.#queue.length + (this.outstanding?.commands.length ?? 0);
+    return this.#queuedCommands.length + (this.outstanding?.commands.length ?? 0);
   }
 
   add(commands: readonly Command[]): void {
-    this.#queue.push(...commands);
+    this.#queuedCommands.push(...commands);
   }
 
   /** The next request, or null if one is outstanding or no command is queued. */
   take(): Request | null {
-    if (this.outstanding !== null || this.#queue.length === 0) return null;
+    if (this.outstanding !== null || this.#queuedCommands.length === 0) return null;
     let [count, bytes] = [0, 0];
-    for (const { command } of this.#queue) {
+    for (const { command } of this.#queuedCommands) {
       bytes += command.length;
-      if (count > 0 && bytes > this.#bytesMax) break;
+      if (count > 0 && bytes > this.#requestBytesMax) break;
       count += 1;
     }
-    const commands = this.#queue.splice(0, count);
-    this.#number += 1;
-    const number = this.#number;
+    const commands = this.#queuedCommands.splice(0, count);
+    this.#lastRequestNumber += 1;
+    const number = this.#lastRequestNumber;
     this.outstanding = { number, commands, message: null };
     return { type: 'request', number, operations: commands.map(({ command }) => command) };
   }
@@ -69,8 +69,8 @@ export class OwnRequests {
       // The cluster has executed a higher request number from this host than we ever sent, so a
       // copy of our data directory is running. Our request may have been skipped, so queue it
       // again.
-      this.#number = executed.number;
-      this.#queue.unshift(...commands);
+      this.#lastRequestNumber = executed.number;
+      this.#queuedCommands.unshift(...commands);
       return [];
     }
     return commands.map(({ requestId }, at) => [

@@ -14,42 +14,42 @@
 import { broadcastStatement, onPersisted, onSigned } from './broadcast.ts';
 import { dispatchStatement } from './dispatch.ts';
 import { executeCommitted } from './execution.ts';
-import { propose } from './ordering.ts';
+import { proposeNextBatch } from './ordering.ts';
 import { receive } from './receive.ts';
 import { sendViewStatus, sendViewStatusTo, workingView } from './recovery/catch-up.ts';
-import { restore } from './recovery/restore.ts';
+import { restoreFromRecords } from './recovery/restore.ts';
 import { PbftState } from './state.ts';
 import type { Effect, Input, Pbft, PbftOptions } from './types.ts';
-import { timeOldestRequest } from './views/primary-timeout.ts';
+import { updateRequestTimer } from './views/primary-timeout.ts';
 import { leaveView } from './views/view-change.ts';
 
 export function createPbft(options: PbftOptions): Pbft {
   const state = new PbftState(options);
-  restore(state, options.restored);
+  restoreFromRecords(state, options.restored);
   return {
     step: (input, nowUs) => step(state, input, nowUs),
     status: () => ({
       view: state.view,
-      active: state.active,
+      active: state.isViewActive,
       stable: state.lowWatermark,
-      executed: state.executed,
+      executed: state.lastExecutedSequence,
       primary: state.primary,
       workingView: workingView(state),
-      halted: state.halted,
-      isRecollecting: state.isRecollecting,
-      stuck: state.stuck,
-      pending: state.pending.size,
-      waiting: state.own.count,
+      halted: state.haltReason,
+      isAwaitingRollbackCheck: state.isCheckingRollback,
+      stuckReason: state.stallReason,
+      pending: state.pendingRequests.size,
+      waiting: state.ownRequests.count,
     }),
   };
 }
 
 function step(state: PbftState, input: Input, nowUs: number): readonly Effect[] {
-  if (state.halted !== null) return [];
+  if (state.haltReason !== null) return [];
   state.begin(nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
   handleInput(state, input);
-  if (!state.isRecollecting && state.halted === null) makeProgress(state);
+  if (!state.isCheckingRollback && state.haltReason === null) makeProgress(state);
   return state.finish();
 }
 
@@ -73,9 +73,9 @@ function handleInput(
       state.emit({ type: 'suspected', member: state.primary, reason: 'slow or silent as primary' });
       return leaveView(state, state.view + 1, 'its primary took too long');
     case 'propose':
-      return state.own.add(input.commands);
+      return state.ownRequests.add(input.commands);
     case 'linkUp':
-      state.standings.delete(input.member);
+      state.peerViewStatuses.delete(input.member);
       return sendViewStatusTo(state, input.member);
   }
 }
@@ -90,8 +90,8 @@ function makeProgress(state: PbftState): void {
     dispatchStatement(state, state.self, signed.body, signed.message);
   }
   executeCommitted(state);
-  const request = state.own.take();
+  const request = state.ownRequests.take();
   if (request !== null) broadcastStatement(state, request);
-  propose(state);
-  timeOldestRequest(state);
+  proposeNextBatch(state);
+  updateRequestTimer(state);
 }

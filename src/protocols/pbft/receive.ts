@@ -6,24 +6,35 @@
 import { isEqual } from '../../util/equal-bytes.ts';
 import { decodeBatch } from './batch.ts';
 import {
-  certificateChecks,
+  certificateSignatureChecks,
   hasQuorum,
-  isStable,
+  isStableCertificate,
   isValidStatement,
   nestedSignatureChecks,
   signatureCheckOf,
 } from './certificate.ts';
 import { dispatchStatement } from './dispatch.ts';
-import { accuse, checkForConflictingProposal } from './evidence/accusation.ts';
+import { checkForConflictingProposal, convictIfProven } from './evidence/accusation.ts';
 import { broadcastIfConflicting } from './evidence/conflicting-votes.ts';
 import { retryBufferedProposals } from './ordering.ts';
-import { answerFetch, missingBatches, onViewStatus } from './recovery/catch-up.ts';
-import { adoptStable, dropBatches, rootDigestOf } from './recovery/checkpoint.ts';
+import { answerFetch, missingBatchDigests, onViewStatus } from './recovery/catch-up.ts';
+import {
+  dropUnreferencedBatches,
+  rootDigestOf,
+  tryAdoptStableCheckpoint,
+} from './recovery/checkpoint.ts';
 import { onLastStatementReply, sendLastStatement } from './recovery/rollback-check.ts';
-import { beginTransfer, onChunk } from './recovery/transfer.ts';
+import { beginStateTransfer, onChunk } from './recovery/transfer.ts';
 import type { PbftState } from './state.ts';
 import { decodeStatement } from './statement.ts';
-import type { Body, Digest, MemberId, Message, Signed, StatementMessage } from './types.ts';
+import type {
+  Digest,
+  MemberId,
+  Message,
+  SignedStatement,
+  StatementBody,
+  StatementMessage,
+} from './types.ts';
 
 type MessageOf<T extends Message['type']> = Extract<Message, { readonly type: T }>;
 
@@ -32,7 +43,7 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
   if (message.type === 'recollect') return sendLastStatement(state, from);
   // After a restart, ignore all other messages until peers have confirmed that our disk was not
   // rolled back. Catching up first would hide the records that a rollback had lost.
-  if (state.isRecollecting) return;
+  if (state.isCheckingRollback) return;
   switch (message.type) {
     case 'said':
       return state.isListener ? undefined : receiveStatement(state, from, message);
@@ -48,35 +59,35 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
       return onChunk(state, message.bytes);
     case 'batch': {
       const digest = state.digest(message.bytes);
-      if (!missingBatches(state).includes(digest)) return;
+      if (!missingBatchDigests(state).includes(digest)) return;
       return onBatch(state, from, digest, message.bytes, () => retryBufferedProposals(state));
     }
   }
 }
 
 function receiveStatement(state: PbftState, from: MemberId, message: StatementMessage): void {
-  const { rules } = state;
+  const { validationParameters } = state;
   const { signed, batch } = message;
-  const statement = decodeStatement(rules.domain, signed.statement);
-  if (statement === null || statement.member > state.hosts) return;
+  const statement = decodeStatement(validationParameters.domain, signed.statement);
+  if (statement === null || statement.member > state.hostCount) return;
   // Ignore our own statements, which come back when other replicas forward them.
   if (statement.member === state.self) return;
   const { member, body } = statement;
-  if (member > rules.members && body.type !== 'request') return;
+  if (member > validationParameters.members && body.type !== 'request') return;
   // Drop a request that fits in no batch. No primary could propose it, so waiting for it would
   // cause endless view changes.
   if (body.type === 'request' && signed.statement.length > state.limits.batchBytes) return;
-  if (isRedundant(state, member, body, signed)) return;
-  const isValid = isValidStatement(member, body, rules);
-  const inner = isValid ? nestedSignatureChecks(body, rules) : [];
-  const outer = signatureCheckOf(member, signed);
-  state.verifier.verify(from, [outer, ...inner], (forged) => {
+  if (isDuplicateOrOutOfRange(state, member, body, signed)) return;
+  const isValid = isValidStatement(member, body, validationParameters);
+  const nestedChecks = isValid ? nestedSignatureChecks(body, validationParameters) : [];
+  const ownSignatureCheck = signatureCheckOf(member, signed);
+  state.verifier.verify(from, [ownSignatureCheck, ...nestedChecks], (forged) => {
     // If the message's own signature is invalid, anyone could have made it up, so accuse nobody.
-    if (forged.includes(outer)) return;
-    if (!isValid || forged.length > 0) return accuse(state, [signed], forged);
+    if (forged.includes(ownSignatureCheck)) return;
+    if (!isValid || forged.length > 0) return convictIfProven(state, [signed], forged);
     state.lastStatements.record(member, body, signed);
-    const contradicted = state.equivocationDetector.record(member, body, signed);
-    if (contradicted !== null) accuse(state, [contradicted, signed]);
+    const conflictingStatement = state.equivocationDetector.record(member, body, signed);
+    if (conflictingStatement !== null) convictIfProven(state, [conflictingStatement, signed]);
     checkForConflictingProposal(state, from, body, message);
     if (from === member) broadcastIfConflicting(state, body, signed);
     if (batch === null || body.type !== 'prePrepare')
@@ -92,19 +103,20 @@ function receiveStatement(state: PbftState, from: MemberId, message: StatementMe
  * Filters duplicates and out-of-range votes before the costly signature check. Replicas retransmit
  * until they see progress.
  */
-function isRedundant(
+function isDuplicateOrOutOfRange(
   state: PbftState,
   member: MemberId,
-  body: Body,
-  { statement }: Signed,
+  body: StatementBody,
+  { statement }: SignedStatement,
 ): boolean {
   switch (body.type) {
     case 'request':
       return state.machine.isExecuted(member, body);
     case 'viewChange':
     case 'newView': {
-      const known = body.type === 'newView' ? state.newView : state.viewChanges.get(member)?.signed;
-      return known ? isEqual(known.statement, statement) : false;
+      const storedStatement =
+        body.type === 'newView' ? state.newView : state.viewChanges.get(member)?.signed;
+      return storedStatement ? isEqual(storedStatement.statement, statement) : false;
     }
     default:
       return !state.isNear(body.vote.sequence);
@@ -120,7 +132,7 @@ function onBatch(
   onVerified: () => void,
 ): void {
   if (state.batches.has(digest)) return onVerified();
-  const requests = decodeBatch(state.rules.domain, bytes);
+  const requests = decodeBatch(state.validationParameters.domain, bytes);
   // The limit `batchBytes` does not count the requests' signatures, so allow 50% more for those.
   if (requests === null || bytes.length > 1.5 * state.limits.batchBytes) return;
   const checks = requests.map(({ member, signed }) => signatureCheckOf(member, signed));
@@ -130,7 +142,7 @@ function onBatch(
     onVerified();
     // Unused batches are normally dropped at a checkpoint. Drop them here too, or a faulty primary
     // that keeps proposing without reaching a checkpoint could exhaust memory.
-    if (state.batches.size > 2 * state.limits.window) dropBatches(state);
+    if (state.batches.size > 2 * state.limits.window) dropUnreferencedBatches(state);
   });
 }
 
@@ -140,9 +152,9 @@ function onCommitCertificate(
   { certificate, batch }: MessageOf<'committed'>,
 ): void {
   const { sequence, digest, view } = certificate.vote;
-  const isWanted = sequence > state.executed && state.isInWindow(sequence) && view > 0;
+  const isWanted = sequence > state.lastExecutedSequence && state.isInWindow(sequence) && view > 0;
   if (!isWanted || !hasQuorum(certificate, state.members) || state.digest(batch) !== digest) return;
-  const checks = certificateChecks(state.rules, certificate, 'commit');
+  const checks = certificateSignatureChecks(state.validationParameters, certificate, 'commit');
   state.verifier.verify(from, checks, (forged) => {
     if (forged.length > 0 || !state.isInWindow(sequence)) return;
     // No need to verify the batch's requests: the quorum that committed it has done so.
@@ -157,11 +169,15 @@ function onStableCheckpoint(
   { certificate, chunks }: MessageOf<'stable'>,
 ): void {
   const { sequence, digest } = certificate.vote;
-  if (sequence <= state.lowWatermark || !isStable(certificate, state.rules)) return;
+  if (
+    sequence <= state.lowWatermark ||
+    !isStableCertificate(certificate, state.validationParameters)
+  )
+    return;
   if (rootDigestOf(state.digest, chunks) !== digest) return;
-  const checks = certificateChecks(state.rules, certificate, 'checkpoint');
+  const checks = certificateSignatureChecks(state.validationParameters, certificate, 'checkpoint');
   state.verifier.verify(from, checks, (forged) => {
-    if (forged.length > 0 || adoptStable(state, certificate)) return;
-    beginTransfer(state, from, certificate, chunks);
+    if (forged.length > 0 || tryAdoptStableCheckpoint(state, certificate)) return;
+    beginStateTransfer(state, from, certificate, chunks);
   });
 }

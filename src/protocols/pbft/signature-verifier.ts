@@ -13,24 +13,24 @@ const CACHE_BYTES_MAX = 4 << 20;
 
 interface PendingVerification {
   readonly from: MemberId;
-  readonly unknown: readonly SignatureCheck[];
+  readonly uncachedChecks: readonly SignatureCheck[];
   /** Called with the signatures that failed verification. */
   readonly onVerified: (forged: readonly SignatureCheck[]) => void;
 }
 
 export class SignatureVerifier {
-  readonly #perMember: number;
+  readonly #pendingPerSenderMax: number;
   readonly #emit: (effect: Effect) => void;
-  readonly #waiting = new Map<number, PendingVerification>();
+  readonly #pendingVerifications = new Map<number, PendingVerification>();
   /** The number of pending verifications per sender. */
   readonly #pendingPerSender: number[] = [];
   #cache = new Map<number, SignatureCheck>();
   #previousCache = new Map<number, SignatureCheck>();
   #cacheBytes = 0;
-  #id = 0;
+  #lastVerificationId = 0;
 
-  constructor(perMember: number, emit: (effect: Effect) => void) {
-    this.#perMember = perMember;
+  constructor(pendingPerSenderMax: number, emit: (effect: Effect) => void) {
+    this.#pendingPerSenderMax = pendingPerSenderMax;
     this.#emit = emit;
   }
 
@@ -43,24 +43,24 @@ export class SignatureVerifier {
     checks: readonly SignatureCheck[],
     onVerified: PendingVerification['onVerified'],
   ): void {
-    const unknown = checks.filter((check) => !this.isCached(check));
-    if (unknown.length === 0) return onVerified(unknown);
+    const uncachedChecks = checks.filter((check) => !this.isCached(check));
+    if (uncachedChecks.length === 0) return onVerified(uncachedChecks);
     const count = this.#pendingPerSender[from] ?? 0;
-    if (count >= this.#perMember) return;
+    if (count >= this.#pendingPerSenderMax) return;
     this.#pendingPerSender[from] = count + 1;
-    this.#id += 1;
-    this.#waiting.set(this.#id, { from, unknown, onVerified });
-    this.#emit({ type: 'verify', id: this.#id, checks: unknown });
+    this.#lastVerificationId += 1;
+    this.#pendingVerifications.set(this.#lastVerificationId, { from, uncachedChecks, onVerified });
+    this.#emit({ type: 'verify', id: this.#lastVerificationId, checks: uncachedChecks });
   }
 
   onResults(id: number, valid: readonly boolean[]): void {
-    const verification = this.#waiting.get(id);
+    const verification = this.#pendingVerifications.get(id);
     if (verification === undefined) return;
-    this.#waiting.delete(id);
-    const { from, unknown, onVerified } = verification;
+    this.#pendingVerifications.delete(id);
+    const { from, uncachedChecks, onVerified } = verification;
     this.#pendingPerSender[from] = (this.#pendingPerSender[from] ?? 1) - 1;
     const forged: SignatureCheck[] = [];
-    unknown.forEach((check, at) => {
+    uncachedChecks.forEach((check, at) => {
       if (valid[at] === true) this.cacheVerified(check);
       else forged.push(check);
     });
@@ -69,7 +69,7 @@ export class SignatureVerifier {
 
   /** Caches a signature that was verified, or that this replica made itself. */
   cacheVerified(check: SignatureCheck): void {
-    this.#cache.set(keyOf(check.signature), check);
+    this.#cache.set(cacheKeyOf(check.signature), check);
     this.#cacheBytes += check.statement.length;
     if (this.#cache.size < CACHE_ENTRIES_MAX && this.#cacheBytes < CACHE_BYTES_MAX) return;
     this.#previousCache = this.#cache;
@@ -78,7 +78,7 @@ export class SignatureVerifier {
   }
 
   isCached({ member, statement, signature }: SignatureCheck): boolean {
-    const key = keyOf(signature);
+    const key = cacheKeyOf(signature);
     const cachedResult = this.#cache.get(key) ?? this.#previousCache.get(key);
     return (
       cachedResult !== undefined &&
@@ -90,6 +90,6 @@ export class SignatureVerifier {
 }
 
 /** The cache key. A collision only costs a repeated verification. */
-function keyOf(signature: Uint8Array): number {
+function cacheKeyOf(signature: Uint8Array): number {
   return ((signature[0] ?? 0) << 16) | ((signature[1] ?? 0) << 8) | (signature[2] ?? 0);
 }

@@ -50,7 +50,7 @@ export class Slots {
 }
 
 /** Keeps each member's vote of the newest view, because older votes no longer count. */
-export function keepNewest(
+export function keepNewestVote(
   votes: Map<MemberId, SignedVote>,
   member: MemberId,
   givenVote: SignedVote,
@@ -60,7 +60,7 @@ export function keepNewest(
     votes.set(member, givenVote);
 }
 
-export function signaturesFor(
+export function matchingSignatures(
   votes: ReadonlyMap<MemberId, SignedVote>,
   view: number,
   digest: Digest,

@@ -2,7 +2,7 @@
  * The state that all parts of a PBFT replica share, and the helpers that collect a step's effects.
  */
 import { assert } from '../../util/assert.ts';
-import { quorumOf, weakQuorumOf } from '../consensus/quorum.ts';
+import { pbftQuorumOf, weakQuorumOf } from '../consensus/quorum.ts';
 import { NULL_BATCH } from './batch.ts';
 import type { SignedViewChange, ValidationParameters } from './certificate.ts';
 import { EquivocationDetector } from './evidence/equivocation-detector.ts';
@@ -12,11 +12,10 @@ import { OwnRequests } from './own-requests.ts';
 import { PendingStatements } from './pending-statements.ts';
 import { primaryOf } from './primary.ts';
 import { LastStatements } from './recovery/last-statements.ts';
-import type { Transfer } from './recovery/transfer.ts';
+import type { StateTransfer } from './recovery/transfer.ts';
 import { SignatureVerifier } from './signature-verifier.ts';
 import { type SignedVote, type Slot, Slots } from './slots.ts';
 import type {
-  Body,
   Certificate,
   Digest,
   Effect,
@@ -27,7 +26,8 @@ import type {
   PbftRecord,
   PbftTiming,
   Request,
-  Signed,
+  SignedStatement,
+  StatementBody,
   StatementMessage,
   TimerId,
   ViewStatus,
@@ -38,7 +38,7 @@ import type { NewViewOrder } from './views/new-view-order.ts';
 /** A request from any host that has not executed yet. */
 export interface PendingRequest {
   readonly request: Request;
-  readonly signed: Signed;
+  readonly signed: SignedStatement;
   readonly sinceUs: number;
   /** The last view in which this replica, as primary, put the request in a batch. 0 if never. */
   proposedInView: number;
@@ -75,9 +75,9 @@ const EQUIVOCATION_HORIZON = 256;
 
 export class PbftState {
   readonly self: MemberId;
-  readonly rules: ValidationParameters;
+  readonly validationParameters: ValidationParameters;
   /** The number of voting replicas plus non-voting listeners. */
-  readonly hosts: number;
+  readonly hostCount: number;
   readonly quorum: number;
   readonly weakQuorum: number;
   readonly timing: PbftTiming;
@@ -89,42 +89,43 @@ export class PbftState {
   readonly verifier: SignatureVerifier;
   readonly pendingStatements: PendingStatements;
   /** Our own broadcast statements, which this replica processes at the end of the step. */
-  readonly ownStatements: { readonly body: Body; readonly message: StatementMessage }[] = [];
+  readonly ownStatements: { readonly body: StatementBody; readonly message: StatementMessage }[] =
+    [];
   nowUs = 0;
-  halted: string | null = null;
+  haltReason: string | null = null;
 
   // after a restart
   /**
    * True after a restart, until a quorum has confirmed that this replica's disk was not rolled
    * back. The replica signs nothing in the meantime.
    */
-  isRecollecting: boolean;
+  isCheckingRollback: boolean;
   readonly rollbackCheckRepliers: Set<MemberId> = new Set();
   readonly lastStatements: LastStatements = new LastStatements();
 
   // the view
   view = 1;
-  active = true;
+  isViewActive = true;
   /** The NEW-VIEW that started the active view. Null in the first view. */
-  newView: Signed | null = null;
+  newView: SignedStatement | null = null;
   /** The batches that carried over into the active view. */
-  order: NewViewOrder | null = null;
+  newViewOrder: NewViewOrder | null = null;
   /** Each member's latest VIEW-CHANGE. */
   readonly viewChanges: Map<MemberId, SignedViewChange> = new Map();
   lastNewViewSent = 0;
   /** Our own NEW-VIEW while it is persisted but not yet sent. A checkpoint must keep it on disk. */
-  unsentNewView: Signed | null = null;
+  unsentNewView: SignedStatement | null = null;
   /** The view whose NEW-VIEW timer has been started. */
   viewWithTimer = 0;
   /** The number of consecutive views in which nothing executed. */
-  failedViews = 0;
+  failedViewCount = 0;
   /** Why the cluster executes nothing, once every voter has failed as primary. Otherwise null. */
-  stuck: string | null = null;
+  stallReason: string | null = null;
 
   // ordering of batches
   /** The sequence number of the next proposal, while this member is the primary. */
   nextSequence = 1;
-  executed = 0;
+  lastExecutedSequence = 0;
   readonly slots: Slots = new Slots();
   readonly earlyProposals: Map<number, EarlyProposal> = new Map();
   readonly batches: Map<Digest, Uint8Array> = new Map();
@@ -138,39 +139,39 @@ export class PbftState {
 
   // requests
   /** At most one request per host, because a host waits for its results before sending the next. */
-  readonly pending: Map<MemberId, PendingRequest> = new Map();
+  readonly pendingRequests: Map<MemberId, PendingRequest> = new Map();
   awaitedRequest: { readonly member: MemberId; readonly number: number } | null = null;
-  readonly own: OwnRequests;
+  readonly ownRequests: OwnRequests;
 
   // checkpoints
-  stable: StableCheckpoint;
+  stableCheckpoint: StableCheckpoint;
   /** Our own checkpoints that are not stable yet. */
-  readonly checkpoints: Map<number, Checkpoint> = new Map();
+  readonly unstableCheckpoints: Map<number, Checkpoint> = new Map();
   readonly checkpointVotes: Map<number, Map<MemberId, SignedVote>> = new Map();
   /** The state transfer in progress. */
-  transfer: Transfer | null = null;
+  transfer: StateTransfer | null = null;
 
   /** The progress that each other member last reported. */
-  readonly standings: Map<MemberId, ViewStatus> = new Map();
+  readonly peerViewStatuses: Map<MemberId, ViewStatus> = new Map();
 
   #effects: Effect[] = [];
-  #records: PbftRecord[] = [];
-  #replaces = false;
-  #token = 0;
+  #unwrittenRecords: PbftRecord[] = [];
+  #replacesLog = false;
+  #lastIssuedWriteToken = 0;
   durableToken = 0;
 
   constructor(options: PbftOptions) {
     const { self, members, domain, digest } = options;
-    this.hosts = members + (options.listeners ?? 0);
-    assert(self >= 1 && self <= this.hosts, "the replica's id is in range");
+    this.hostCount = members + (options.listeners ?? 0);
+    assert(self >= 1 && self <= this.hostCount, "the replica's id is in range");
     this.self = self;
     this.timing = { ...PBFT_TIMING, ...options.timing };
     this.limits = checkedLimits(options.limits);
     const { checkpointEvery, window } = this.limits;
-    this.rules = { domain, members, checkpointEvery, window };
+    this.validationParameters = { domain, members, batchesPerCheckpoint: checkpointEvery, window };
     // On the first start this key has signed nothing yet, so there is no rollback to detect.
-    this.isRecollecting = options.bootCount > 1 && !this.isListener;
-    this.quorum = quorumOf(members);
+    this.isCheckingRollback = options.bootCount > 1 && !this.isListener;
+    this.quorum = pbftQuorumOf(members);
     this.weakQuorum = weakQuorumOf(members);
     this.digest = digest;
     this.nullDigest = digest(NULL_BATCH);
@@ -182,12 +183,12 @@ export class PbftState {
     this.pendingStatements = new PendingStatements((id, statement) =>
       emit({ type: 'sign', id, statement }),
     );
-    this.own = new OwnRequests(options.bootCount, this.limits.requestBytes);
-    this.stable = { certificate: null, state: this.machine.encode(), chunks: [] };
+    this.ownRequests = new OwnRequests(options.bootCount, this.limits.requestBytes);
+    this.stableCheckpoint = { certificate: null, state: this.machine.encode(), chunks: [] };
   }
 
   get members(): number {
-    return this.rules.members;
+    return this.validationParameters.members;
   }
   get isListener(): boolean {
     return this.self > this.members;
@@ -196,10 +197,10 @@ export class PbftState {
     return primaryOf(this.view, this.members);
   }
   get isPrimary(): boolean {
-    return this.active && this.primary === this.self;
+    return this.isViewActive && this.primary === this.self;
   }
   get lowWatermark(): number {
-    return this.stable.certificate?.vote.sequence ?? 0;
+    return this.stableCheckpoint.certificate?.vote.sequence ?? 0;
   }
 
   isInWindow(sequence: number): boolean {
@@ -234,7 +235,7 @@ export class PbftState {
 
   sendToListeners(message: Message): void {
     if (this.isListener) return;
-    for (let to = this.members + 1; to <= this.hosts; to += 1)
+    for (let to = this.members + 1; to <= this.hostCount; to += 1)
       this.emit({ type: 'send', to, message });
   }
 
@@ -246,13 +247,13 @@ export class PbftState {
    * Queues a record. All records of a step are written together at its end, in the order queued.
    */
   persist(record: PbftRecord): void {
-    this.#records.push(record);
+    this.#unwrittenRecords.push(record);
   }
 
   /** Replaces all records on disk with these. */
   replaceRecords(records: readonly PbftRecord[]): void {
-    this.#records = [...records];
-    this.#replaces = true;
+    this.#unwrittenRecords = [...records];
+    this.#replacesLog = true;
   }
 
   /**
@@ -260,7 +261,7 @@ export class PbftState {
    * created now may be sent only once that write is durable.
    */
   get lastWriteToken(): number {
-    return this.#token + (this.#records.length > 0 ? 1 : 0);
+    return this.#lastIssuedWriteToken + (this.#unwrittenRecords.length > 0 ? 1 : 0);
   }
 
   begin(nowUs: number): void {
@@ -271,19 +272,19 @@ export class PbftState {
   finish(): readonly Effect[] {
     const effects = this.#effects;
     this.#effects = [];
-    if (this.#records.length === 0) return effects;
-    const records = this.#records;
-    const replaces = this.#replaces;
-    this.#records = [];
-    this.#replaces = false;
-    this.#token += 1;
-    return [{ type: 'persist', token: this.#token, records, replaces }, ...effects];
+    if (this.#unwrittenRecords.length === 0) return effects;
+    const records = this.#unwrittenRecords;
+    const replaces = this.#replacesLog;
+    this.#unwrittenRecords = [];
+    this.#replacesLog = false;
+    this.#lastIssuedWriteToken += 1;
+    return [{ type: 'persist', token: this.#lastIssuedWriteToken, records, replaces }, ...effects];
   }
 
   halt(reason: string): readonly Effect[] {
-    this.halted = reason;
+    this.haltReason = reason;
     this.#effects = [];
-    this.#records = [];
+    this.#unwrittenRecords = [];
     return [{ type: 'halted', reason }];
   }
 }

@@ -6,43 +6,47 @@
 import { dwcp } from '#wire';
 import { isEqual } from '../../util/equal-bytes.ts';
 import type {
-  Body,
   Certificate,
   Digest,
-  Domain,
   MemberId,
   Request,
-  Signed,
+  SignedStatement,
+  SigningDomain,
   Statement,
+  StatementBody,
   ViewChange,
   Vote,
   VoteType,
 } from './types.ts';
 
-const DOMAIN = 'dwcp-pbft-1';
-const DIGEST = /^[0-9a-f]{64}$/;
+const SIGNING_DOMAIN_TAG = 'dwcp-pbft-1';
+const DIGEST_PATTERN = /^[0-9a-f]{64}$/;
 const SIGNATURE_BYTES = 64;
 /**
  * Far above any real view or sequence number, and small enough that the sum of two is still exact.
  */
-const NUMBER_MAX = 2 ** 48;
-const VOTES = ['prePrepare', 'prepare', 'commit', 'checkpoint'] as const;
+const WIRE_COUNTER_MAX = 2 ** 48;
+const VOTE_TYPES = ['prePrepare', 'prepare', 'commit', 'checkpoint'] as const;
 
-export function encodeStatement(domain: Domain, { member, body }: Statement): Uint8Array {
+export function encodeStatement(domain: SigningDomain, { member, body }: Statement): Uint8Array {
   return 'vote' in body
-    ? voteStatement(domain, member, body.type, body.vote)
-    : encode(domain, member, body);
+    ? encodeVoteStatement(domain, member, body.type, body.vote)
+    : encodeStatementUncached(domain, member, body);
 }
 
-function encode({ group, epoch }: Domain, member: MemberId, body: Body): Uint8Array {
-  const wire: dwcp.IPbftStatement = { domain: DOMAIN, group, epoch, member };
+function encodeStatementUncached(
+  { group, epoch }: SigningDomain,
+  member: MemberId,
+  body: StatementBody,
+): Uint8Array {
+  const wire: dwcp.IPbftStatement = { domain: SIGNING_DOMAIN_TAG, group, epoch, member };
   return dwcp.PbftStatement.encode(Object.assign(wire, bodyToWire(body))).finish();
 }
 
 /** An encoding cache, because the same votes recur, especially in certificates. */
-const encodedVoteCache = new WeakMap<Domain, Map<Digest, EncodedVote[]>>();
+const encodedVoteCache = new WeakMap<SigningDomain, Map<Digest, EncodedVote[]>>();
 const CACHED_DIGESTS_MAX = 512;
-const CACHED_PER_DIGEST_MAX = 128;
+const CACHED_VOTES_PER_DIGEST_MAX = 128;
 
 interface EncodedVote {
   readonly member: MemberId;
@@ -53,51 +57,57 @@ interface EncodedVote {
 }
 
 /** The bytes that `member` signed for this vote. The buffer is shared and must not be changed. */
-export function voteStatement(
-  domain: Domain,
+export function encodeVoteStatement(
+  domain: SigningDomain,
   member: MemberId,
   type: VoteType,
   vote: Vote,
 ): Uint8Array {
-  let known = encodedVoteCache.get(domain);
-  if (known === undefined || known.size >= CACHED_DIGESTS_MAX) {
-    known = new Map();
-    encodedVoteCache.set(domain, known);
+  let cached = encodedVoteCache.get(domain);
+  if (cached === undefined || cached.size >= CACHED_DIGESTS_MAX) {
+    cached = new Map();
+    encodedVoteCache.set(domain, cached);
   }
   const { view, sequence, digest } = vote;
-  const votes = known.get(digest) ?? [];
+  const votes = cached.get(digest) ?? [];
   for (const each of votes) {
-    const isSamePlace = each.view === view && each.sequence === sequence;
-    if (each.member === member && isSamePlace && each.type === type) return each.statement;
+    const isSameViewAndSequence = each.view === view && each.sequence === sequence;
+    if (each.member === member && isSameViewAndSequence && each.type === type)
+      return each.statement;
   }
-  const statement = encode(domain, member, { type, vote });
-  if (votes.push({ member, type, view, sequence, statement }) > CACHED_PER_DIGEST_MAX)
+  const statement = encodeStatementUncached(domain, member, { type, vote });
+  if (votes.push({ member, type, view, sequence, statement }) > CACHED_VOTES_PER_DIGEST_MAX)
     votes.shift();
-  known.set(digest, votes);
+  cached.set(digest, votes);
   return statement;
 }
 
 /**
  * A decode cache, because a NEW-VIEW and its contents are decoded several times during validation.
  */
-const readStatements = new WeakMap<Uint8Array, { domain: Domain; statement: Statement | null }>();
+const decodedStatementCache = new WeakMap<
+  Uint8Array,
+  { domain: SigningDomain; statement: Statement | null }
+>();
 
 /** Returns null for a statement that is malformed, not canonical, or from another domain. */
-export function decodeStatement(domain: Domain, bytes: Uint8Array): Statement | null {
-  const known = readStatements.get(bytes);
-  if (known?.domain === domain) return known.statement;
-  const statement = decode(domain, bytes);
-  readStatements.set(bytes, { domain, statement });
+export function decodeStatement(domain: SigningDomain, bytes: Uint8Array): Statement | null {
+  const cached = decodedStatementCache.get(bytes);
+  if (cached?.domain === domain) return cached.statement;
+  const statement = decodeStatementUncached(domain, bytes);
+  decodedStatementCache.set(bytes, { domain, statement });
   return statement;
 }
 
-function decode(domain: Domain, bytes: Uint8Array): Statement | null {
+function decodeStatementUncached(domain: SigningDomain, bytes: Uint8Array): Statement | null {
   try {
     const wire = dwcp.PbftStatement.decode(bytes);
-    const isOurs =
-      wire.domain === DOMAIN && wire.group === domain.group && wire.epoch === domain.epoch;
-    const body = isOurs ? bodyFromWire(wire) : null;
-    if (body === null || !isNumber(wire.member)) return null;
+    const isOurDomain =
+      wire.domain === SIGNING_DOMAIN_TAG &&
+      wire.group === domain.group &&
+      wire.epoch === domain.epoch;
+    const body = isOurDomain ? bodyFromWire(wire) : null;
+    if (body === null || !isPositiveCounter(wire.member)) return null;
     const statement = { member: wire.member, body };
     return isEqual(encodeStatement(domain, statement), bytes) ? statement : null;
   } catch {
@@ -109,16 +119,16 @@ function decode(domain: Domain, bytes: Uint8Array): Statement | null {
  * The PBFT group and the log number (`epoch`) that a signed message claims to belong to, or null if
  * the message is malformed.
  */
-export function decodeDomain(bytes: Uint8Array): Domain | null {
+export function decodeDomain(bytes: Uint8Array): SigningDomain | null {
   try {
     const { group, epoch } = dwcp.PbftStatement.decode(bytes);
-    return typeof group === 'string' && isNumber(epoch) ? { group, epoch } : null;
+    return typeof group === 'string' && isPositiveCounter(epoch) ? { group, epoch } : null;
   } catch {
     return null;
   }
 }
 
-function bodyToWire(body: Body): dwcp.IPbftStatement {
+function bodyToWire(body: StatementBody): dwcp.IPbftStatement {
   switch (body.type) {
     case 'request':
       return { request: { number: body.number, operations: [...body.operations] } };
@@ -134,17 +144,17 @@ function bodyToWire(body: Body): dwcp.IPbftStatement {
   }
 }
 
-function bodyFromWire(wire: dwcp.PbftStatement): Body | null {
+function bodyFromWire(wire: dwcp.PbftStatement): StatementBody | null {
   const { request, viewChange, newView } = wire;
   if (request) return requestFromWire(request);
   if (viewChange) return viewChangeFromWire(viewChange);
   if (newView) {
     const viewChanges = allOrNull((newView.viewChanges ?? []).map(signedFromWire));
     const { view } = newView;
-    if (!isNumber(view) || viewChanges === null) return null;
+    if (!isPositiveCounter(view) || viewChanges === null) return null;
     return { type: 'newView', view, viewChanges };
   }
-  for (const type of VOTES) {
+  for (const type of VOTE_TYPES) {
     const vote = voteFromWire(wire[type]);
     if (vote !== null && (vote.view === 0) === (type === 'checkpoint')) return { type, vote };
   }
@@ -152,14 +162,17 @@ function bodyFromWire(wire: dwcp.PbftStatement): Body | null {
 }
 
 function requestFromWire({ number, operations }: dwcp.IPbftRequest): Request | null {
-  return isNumber(number) ? { type: 'request', number, operations: operations ?? [] } : null;
+  return isPositiveCounter(number)
+    ? { type: 'request', number, operations: operations ?? [] }
+    : null;
 }
 
 function viewChangeFromWire(wire: dwcp.IPbftViewChange): ViewChange | null {
   const { view } = wire;
   const stable = wire.stable ? certificateFromWire(wire.stable) : null;
   const prepared = allOrNull((wire.prepared ?? []).map(certificateFromWire));
-  if (!isNumber(view) || prepared === null || (stable === null) !== !wire.stable) return null;
+  if (!isPositiveCounter(view) || prepared === null || (stable === null) !== !wire.stable)
+    return null;
   return { type: 'viewChange', view, stable, prepared };
 }
 
@@ -173,14 +186,14 @@ export function certificateFromWire(
   const vote = voteFromWire(wire?.vote);
   const signatures = allOrNull(
     (wire?.signatures ?? []).map(({ member, signature }) => {
-      const isWhole = isNumber(member) && signature?.length === SIGNATURE_BYTES;
-      return isWhole ? { member, signature } : null;
+      const isWellFormed = isPositiveCounter(member) && signature?.length === SIGNATURE_BYTES;
+      return isWellFormed ? { member, signature } : null;
     }),
   );
   return vote === null || signatures === null ? null : { vote, signatures };
 }
 
-export function signedFromWire(wire: dwcp.IPbftSigned | null | undefined): Signed | null {
+export function signedFromWire(wire: dwcp.IPbftSigned | null | undefined): SignedStatement | null {
   const { statement, signature } = wire ?? {};
   if (!statement || signature?.length !== SIGNATURE_BYTES) return null;
   return { statement, signature };
@@ -192,13 +205,16 @@ export function voteToWire({ view, sequence, digest }: Vote): dwcp.IPbftVote {
 
 export function voteFromWire(wire: dwcp.IPbftVote | null | undefined): Vote | null {
   const { view, sequence, digest } = wire ?? {};
-  if (!isNumber(sequence) || typeof digest !== 'string' || !DIGEST.test(digest)) return null;
+  if (!isPositiveCounter(sequence) || typeof digest !== 'string' || !DIGEST_PATTERN.test(digest))
+    return null;
   if (!view) return { view: 0, sequence, digest };
-  return isNumber(view) ? { view, sequence, digest } : null;
+  return isPositiveCounter(view) ? { view, sequence, digest } : null;
 }
 
-export function isNumber(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) > 0 && (value as number) <= NUMBER_MAX;
+export function isPositiveCounter(value: unknown): value is number {
+  return (
+    Number.isSafeInteger(value) && (value as number) > 0 && (value as number) <= WIRE_COUNTER_MAX
+  );
 }
 
 /** Returns the values, or null if any of them is null. */

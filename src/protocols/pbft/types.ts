@@ -10,13 +10,13 @@ export type Digest = string;
  * Identifies one PBFT group by a digest of its voters and keys, and its era (log) number. Every
  * signed message includes it, so a signature cannot be replayed in another group.
  */
-export interface Domain {
+export interface SigningDomain {
   readonly group: Digest;
   readonly epoch: number;
 }
 
 /** Keeps the original bytes, so that a signature is verified against exactly what was signed. */
-export interface Signed {
+export interface SignedStatement {
   readonly statement: Uint8Array;
   readonly signature: Uint8Array;
 }
@@ -41,11 +41,15 @@ export interface Certificate {
 
 export type VoteType = 'prePrepare' | 'prepare' | 'commit' | 'checkpoint';
 
-export type Body =
+export type StatementBody =
   | Request
   | { readonly type: VoteType; readonly vote: Vote }
   | ViewChange
-  | { readonly type: 'newView'; readonly view: number; readonly viewChanges: readonly Signed[] };
+  | {
+      readonly type: 'newView';
+      readonly view: number;
+      readonly viewChanges: readonly SignedStatement[];
+    };
 
 export interface Request {
   readonly type: 'request';
@@ -62,7 +66,7 @@ export interface ViewChange {
 
 export interface Statement {
   readonly member: MemberId;
-  readonly body: Body;
+  readonly body: StatementBody;
 }
 
 /**
@@ -83,13 +87,13 @@ export type Message =
   /**
    * The reply to `recollect`: the latest message signed by the receiver that the sender has seen.
    */
-  | { readonly type: 'reminder'; readonly word: Signed | null }
+  | { readonly type: 'reminder'; readonly word: SignedStatement | null }
   | { readonly type: 'fetch'; readonly what: 'batch' | 'chunk'; readonly digest: Digest }
   | { readonly type: 'batch' | 'chunk'; readonly bytes: Uint8Array };
 
 export interface StatementMessage {
   readonly type: 'said';
-  readonly signed: Signed;
+  readonly signed: SignedStatement;
   /** The batch of a PRE-PREPARE. Omitted if the replicas should already have it. */
   readonly batch: Uint8Array | null;
   /** Sent with a PREPARE: the primary's signature on the matching PRE-PREPARE. */
@@ -125,7 +129,7 @@ export type PbftRecord =
   /** Written before a VIEW-CHANGE. This replica no longer votes in older views. */
   | { readonly type: 'closed'; readonly view: number }
   /** Written before this replica sends anything in the new view. */
-  | { readonly type: 'entered'; readonly newView: Signed };
+  | { readonly type: 'entered'; readonly newView: SignedStatement };
 
 export interface Command {
   readonly requestId: number;
@@ -188,7 +192,7 @@ export interface Conviction {
   readonly accused: MemberId;
   readonly offence: Offence;
   /** The one or two messages, signed by the accused replica, that prove the offence. */
-  readonly proof: readonly Signed[];
+  readonly proof: readonly SignedStatement[];
 }
 
 export type Offence =
@@ -217,8 +221,8 @@ export interface PbftApplication {
 
 export interface PbftTiming {
   /** How long a request may wait before a view change starts. Doubles with each failed view. */
-  readonly requestUs: number;
-  readonly statusUs: number;
+  readonly requestTimeoutUs: number;
+  readonly statusIntervalUs: number;
 }
 
 export interface PbftLimits {
@@ -243,7 +247,7 @@ export interface PbftOptions {
    * execute only batches with a commit certificate.
    */
   readonly listeners?: number;
-  readonly domain: Domain;
+  readonly domain: SigningDomain;
   /**
    * The boot count. It must increase with each start, because request numbers are derived from it.
    */
@@ -264,12 +268,12 @@ export interface PbftStatus extends ViewStatus {
    */
   readonly workingView: number | null;
   readonly halted: string | null;
-  readonly isRecollecting: boolean;
+  readonly isAwaitingRollbackCheck: boolean;
   /**
    * Why the cluster executes nothing, or null. It is set once as many views in a row have failed as
    * there are voters, so every voter has been tried as primary. The replicas keep trying.
    */
-  readonly stuck: string | null;
+  readonly stuckReason: string | null;
   /** The number of pending requests from all hosts. */
   readonly pending: number;
   /** The number of this host's pending commands. */

@@ -6,53 +6,53 @@ import type { AffinityConstraint } from './problem.ts';
 export class AffinityCounts {
   readonly affinity: AffinityConstraint;
   /**
-   * The number of the affinity rule's VMs in each zone. For a `near` rule, `#others` counts the VMs
+   * The number of the affinity rule's VMs in each zone. For a `near` rule, `#nearTargetCountByZone` counts the VMs
    * that they must be near.
    */
-  readonly #members: Int32Array;
-  readonly #others: Int32Array;
-  #zonesUsed = 0;
-  #violatedZones = 0;
+  readonly #memberCountByZone: Int32Array;
+  readonly #nearTargetCountByZone: Int32Array;
+  #usedZoneCount = 0;
+  #zoneViolationCount = 0;
 
   constructor(affinity: AffinityConstraint) {
     const zoneCount = affinity.zones.reduce((most, zone) => Math.max(most, zone + 1), 0);
     this.affinity = affinity;
-    this.#members = new Int32Array(zoneCount);
-    this.#others = new Int32Array(affinity.type === 'near' ? zoneCount : 0);
+    this.#memberCountByZone = new Int32Array(zoneCount);
+    this.#nearTargetCountByZone = new Int32Array(affinity.type === 'near' ? zoneCount : 0);
   }
 
   get violationCount(): number {
     const { affinity } = this;
-    if (affinity.type === 'together') return Math.max(0, this.#zonesUsed - 1);
-    if (affinity.type !== 'spread') return this.#violatedZones;
-    return Math.max(0, Math.min(affinity.least, affinity.members.length) - this.#zonesUsed);
+    if (affinity.type === 'together') return Math.max(0, this.#usedZoneCount - 1);
+    if (affinity.type !== 'spread') return this.#zoneViolationCount;
+    return Math.max(0, Math.min(affinity.zonesMin, affinity.members.length) - this.#usedZoneCount);
   }
 
   /**
-   * Updates the counts when one of the rule's VMs arrives on `host` (`by` is 1) or leaves it (-1).
+   * Updates the counts when one of the rule's VMs arrives on `host` (`delta` is 1) or leaves it (-1).
    */
-  count(host: number, by: 1 | -1): void {
+  count(host: number, delta: 1 | -1): void {
     const zone = this.affinity.zones[host] as number;
     const before = this.violationsAt(host);
-    const count = (this.#members[zone] as number) + by;
-    this.#members[zone] = count;
-    if (count === 0) this.#zonesUsed -= 1;
-    if (count === 1 && by === 1) this.#zonesUsed += 1;
-    this.#violatedZones += this.violationsAt(host) - before;
+    const count = (this.#memberCountByZone[zone] as number) + delta;
+    this.#memberCountByZone[zone] = count;
+    if (count === 0) this.#usedZoneCount -= 1;
+    if (count === 1 && delta === 1) this.#usedZoneCount += 1;
+    this.#zoneViolationCount += this.violationsAt(host) - before;
   }
 
-  countOther(host: number, by: 1 | -1): void {
+  countOther(host: number, delta: 1 | -1): void {
     const zone = this.affinity.zones[host] as number;
     const before = this.violationsAt(host);
-    this.#others[zone] = (this.#others[zone] as number) + by;
-    this.#violatedZones += this.violationsAt(host) - before;
+    this.#nearTargetCountByZone[zone] = (this.#nearTargetCountByZone[zone] as number) + delta;
+    this.#zoneViolationCount += this.violationsAt(host) - before;
   }
 
   /** Whether one of the rule's VMs on `host` contributes to the rule's violation. */
   contributesToViolation(host: number): boolean {
     const { type, zones } = this.affinity;
     if (type === 'apart' || type === 'near') return this.violationsAt(host) > 0;
-    const isAlone = this.#members[zones[host] as number] === 1;
+    const isAlone = this.#memberCountByZone[zones[host] as number] === 1;
     return this.violationCount > 0 && (type === 'together' || !isAlone);
   }
 
@@ -60,8 +60,8 @@ export class AffinityCounts {
   violationsAt(host: number): number {
     const { affinity } = this;
     const zone = affinity.zones[host] as number;
-    const count = this.#members[zone] as number;
-    if (affinity.type === 'apart') return Math.max(0, count - affinity.most);
-    return affinity.type === 'near' && count > 0 && this.#others[zone] === 0 ? 1 : 0;
+    const count = this.#memberCountByZone[zone] as number;
+    if (affinity.type === 'apart') return Math.max(0, count - affinity.membersPerZoneMax);
+    return affinity.type === 'near' && count > 0 && this.#nearTargetCountByZone[zone] === 0 ? 1 : 0;
   }
 }

@@ -16,11 +16,11 @@ export interface NamedAffinity {
  * one combined rule. If they give different counts, the strictest applies.
  */
 export function combineAffinityRules(
-  places: readonly { readonly rules: VmRules }[],
+  placedVms: readonly { readonly rules: VmRules }[],
   hosts: readonly HostFacts[],
 ): readonly NamedAffinity[] {
   const groups = new Map<string, { tie: VmTie; readonly members: number[] }>();
-  for (const [at, { rules }] of places.entries()) {
+  for (const [at, { rules }] of placedVms.entries()) {
     for (const tie of rules.ties) {
       const key = JSON.stringify([tie.type, tie.group, tie.zone]);
       const group = groups.get(key) ?? { tie, members: [] };
@@ -32,11 +32,12 @@ export function combineAffinityRules(
     }
   }
   return [...groups.values()].map(({ tie, members }) => {
-    const zones = zonesOf(tie.zone, hosts);
+    const zones = zoneIndexByHost(tie.zone, hosts);
     const { type, count } = tie;
     if (type === 'together') return { tie, affinity: { type, members, zones } };
-    if (type === 'apart') return { tie, affinity: { type, members, zones, most: count } };
-    return { tie, affinity: { type, members, zones, least: count } };
+    if (type === 'apart')
+      return { tie, affinity: { type, members, zones, membersPerZoneMax: count } };
+    return { tie, affinity: { type, members, zones, zonesMin: count } };
   });
 }
 
@@ -44,7 +45,7 @@ export function combineAffinityRules(
  * Numbers each host's zone by its value of the label `zone`, such as its rack. Hosts without that
  * label could be anywhere, so together they count as one zone.
  */
-function zonesOf(zone: string, hosts: readonly HostFacts[]): Int32Array {
+function zoneIndexByHost(zone: string, hosts: readonly HostFacts[]): Int32Array {
   if (zone === 'host') return Int32Array.from(hosts.keys());
   const names = [...new Set(hosts.map(({ labels }) => labels[zone]))];
   return Int32Array.from(hosts, ({ labels }) => names.indexOf(labels[zone]));

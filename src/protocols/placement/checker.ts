@@ -1,5 +1,5 @@
 /**
- * Checks placements of a real cluster against the rules. It wraps the numeric `Evaluator`: maps
+ * Checks placements of a real cluster against the rules. It wraps the numeric `PlacementEvaluator`: maps
  * names to indices, and explains each refusal in a sentence.
  */
 import {
@@ -13,10 +13,10 @@ import { assert } from '../../util/assert.ts';
 import { formatBytes } from '../../util/units.ts';
 import { combineAffinityRules, describeAffinityRule, formatAffinityRule } from './affinity.ts';
 import type { Cluster, HostFacts, RunningPlan, VmFacts } from './cluster.ts';
-import { Evaluator, type Violation } from './evaluator.ts';
+import { PlacementEvaluator, type Violation } from './evaluator.ts';
 import { hostRefusals } from './host-rules.ts';
 import type { ProblemVm } from './problem.ts';
-import { hostUncoveredByMigration, type ReserveParameters } from './reserve.ts';
+import { type FailoverReserveParameters, hostUncoveredByMigration } from './reserve.ts';
 
 /** Memory use above this share of a host's capacity counts as overload. */
 const SAFE_MEMORY_FRACTION = 0.8;
@@ -27,34 +27,34 @@ const MIB = 2 ** 20;
 const CPU_RESOURCE_INDEX = 1;
 
 interface PlacedVm {
-  readonly vm: VmFacts;
+  readonly vmIndexOf: VmFacts;
   readonly rules: VmRules;
-  readonly host: number;
+  readonly hostIndexOf: number;
 }
 
 export interface PlacementCheckerOptions {
   /** The share of a host's memory above which it counts as overloaded; default 0.8. */
-  readonly safeShare?: number;
+  readonly safeMemoryFraction?: number;
   /** The plan being checked. Hosts that other plans are evacuating accept no VMs. */
   readonly planId?: string;
   readonly goal?: PlanGoal;
 }
 
 export class PlacementChecker {
-  readonly evaluator: Evaluator;
+  readonly evaluator: PlacementEvaluator;
   readonly #hosts: readonly HostFacts[];
   readonly #placedVms: readonly PlacedVm[];
-  readonly #vmAt: ReadonlyMap<string, number>;
+  readonly #vmIndexByName: ReadonlyMap<string, number>;
   readonly #affinityRules: readonly VmTie[];
   /** The reason why a host takes no VM at all, by host. */
   readonly #closedHosts = new Map<string, HostRefusal>();
-  readonly #reserve: ReserveParameters;
+  readonly #failoverReserve: FailoverReserveParameters;
   /** Caches the set of suitable hosts, so that VMs with the same requirements share it. */
-  readonly #masks = new Map<string, Uint8Array>();
+  readonly #hostMaskCache = new Map<string, Uint8Array>();
 
   constructor(
     cluster: Cluster,
-    { safeShare = SAFE_MEMORY_FRACTION, planId = '', goal }: PlacementCheckerOptions = {},
+    { safeMemoryFraction = SAFE_MEMORY_FRACTION, planId = '', goal }: PlacementCheckerOptions = {},
   ) {
     const { hosts, rules } = cluster;
     this.#hosts = hosts;
@@ -65,7 +65,7 @@ export class PlacementChecker {
         reason: 'the host is in quarantine',
       });
     }
-    const leaving = leavingHosts(hosts, planId, goal);
+    const leaving = planByEvacuatedHost(hosts, planId, goal);
     for (const [host, plan] of leaving) {
       this.#closedHosts.set(host, { host, rule: 'leaving', reason: `${plan} evacuates the host` });
     }
@@ -80,45 +80,49 @@ export class PlacementChecker {
       this.#closedHosts.set(host, { host, rule: 'leaving', name: 'host shutdown', reason });
     }
     this.#placedVms = hosts.flatMap(({ vms }, host) =>
-      vms.map((vm) => ({ vm, host, rules: rules.get(vm.name) ?? NO_RULES })),
+      vms.map((vm) => ({
+        vmIndexOf: vm,
+        hostIndexOf: host,
+        rules: rules.get(vm.name) ?? NO_RULES,
+      })),
     );
-    this.#vmAt = new Map(this.#placedVms.map(({ vm }, at) => [vm.name, at]));
+    this.#vmIndexByName = new Map(this.#placedVms.map(({ vmIndexOf }, at) => [vmIndexOf.name, at]));
     const affinities = combineAffinityRules(this.#placedVms, hosts);
     this.#affinityRules = affinities.map(({ tie }) => tie);
-    const suitable = this.#placedVms.map((place) => this.#suitableHostMask(place));
+    const suitableHosts = this.#placedVms.map((placedVm) => this.#suitableHostMask(placedVm));
     const isProtected = (host: number): boolean =>
       this.#host(host).reserve && !leaving.has(this.hostName(host));
-    this.#reserve = {
+    this.#failoverReserve = {
       protectedHosts: goal?.usesReserve === true ? [] : [...hosts.keys()].filter(isProtected),
-      mayRestart: (vm, host) => suitable[vm]?.[host] === 1 && !this.isClosed(host),
+      mayRestartOn: (vm, host) => suitableHosts[vm]?.[host] === 1 && !this.isClosed(host),
     };
-    this.evaluator = new Evaluator({
+    this.evaluator = new PlacementEvaluator({
       resources: [
         { isTransient: true, loadWeight: 1 / MIB },
         { isTransient: false, loadWeight: 0 },
       ],
       hosts: hosts.map(({ memoryBytes, cpus }) => {
         const capacity = [memoryBytes, cpus || Number.MAX_SAFE_INTEGER];
-        return { capacity, safety: [memoryBytes * safeShare, 0] };
+        return { capacity, overloadThresholds: [memoryBytes * safeMemoryFraction, 0] };
       }),
-      vms: this.#placedVms.map((place) => this.#problemVm(place)),
+      vms: this.#placedVms.map((placedVm) => this.#problemVm(placedVm)),
       affinities: affinities.map(({ affinity }) => affinity),
       balances: [],
       migrationCosts: {
         perVm: 1 / MIB / MIGRATED_MIB_PER_OVERLOAD_MIB,
         perService: 0,
-        between: null,
+        byHostPair: null,
       },
     });
   }
 
   /** The VM's index; undefined if no host that answered has the VM. */
   vm(name: string): number | undefined {
-    return this.#vmAt.get(name);
+    return this.#vmIndexByName.get(name);
   }
 
   facts(vm: number): VmFacts {
-    return this.#placedVm(vm).vm;
+    return this.#placedVm(vm).vmIndexOf;
   }
 
   host(name: string): number | undefined {
@@ -140,7 +144,7 @@ export class PlacementChecker {
     const affinities = this.evaluator
       .affinityViolations(vm)
       .flatMap((violation) => this.#explain(violation, vm, host));
-    const own = mismatches(this.#placedVm(vm), this.#host(host));
+    const own = suitabilityRefusals(this.#placedVm(vm), this.#host(host));
     return [...own.filter(({ rule }) => rule !== 'machine'), ...affinities];
   }
 
@@ -156,19 +160,22 @@ export class PlacementChecker {
   ): readonly HostRefusal[] {
     const { name } = this.#host(host);
     const hostRefusal = this.#closedHosts.get(name);
-    const breaches = this.evaluator.violationsOn(vm, host);
-    const unfixedBreaches = breaches.filter(
+    const violations = this.evaluator.violationsOn(vm, host);
+    const unfixedViolations = violations.filter(
       (violation) => !this.#isFixed(violation, host, targets),
     );
     const refusals = [
       ...(hostRefusal === undefined ? [] : [hostRefusal]),
-      ...unfixedBreaches.flatMap((violation) => this.#explain(violation, vm, host)),
+      ...unfixedViolations.flatMap((violation) => this.#explain(violation, vm, host)),
     ];
     // The failover capacity check is by far the most expensive, so it runs last.
     if (refusals.length > 0) return refusals;
-    const lost = hostUncoveredByMigration(this.evaluator, this.#reserve, { vm, host });
-    if (lost === undefined) return [];
-    const reason = `if "${this.hostName(lost)}" then failed, its VMs would not fit on the other hosts`;
+    const uncoveredHost = hostUncoveredByMigration(this.evaluator, this.#failoverReserve, {
+      vm,
+      host,
+    });
+    if (uncoveredHost === undefined) return [];
+    const reason = `if "${this.hostName(uncoveredHost)}" then failed, its VMs would not fit on the other hosts`;
     return [{ host: name, rule: 'reserve', reason }];
   }
 
@@ -183,16 +190,17 @@ export class PlacementChecker {
   }
 
   #explain(violation: Violation, vm: number, host: number): readonly HostRefusal[] {
-    const place = this.#placedVm(vm);
+    const placedVm = this.#placedVm(vm);
     const { name } = this.#host(host);
-    if (violation.type === 'allowed') return hostRefusals(place.vm, place.rules, this.#host(host));
+    if (violation.type === 'allowed')
+      return hostRefusals(placedVm.vmIndexOf, placedVm.rules, this.#host(host));
     if (violation.type === 'room') {
       const free = Math.max(0, this.evaluator.loads.freeCapacity(host, violation.resource));
       if (violation.resource === CPU_RESOURCE_INDEX) {
-        const reason = `the VM has ${place.vm.cpus} CPUs, and ${free} are free`;
+        const reason = `the VM has ${placedVm.vmIndexOf.cpus} CPUs, and ${free} are free`;
         return [{ host: name, rule: 'cpu', reason }];
       }
-      const reason = `the VM needs ${formatBytes(place.vm.memoryBytes)}, and ${formatBytes(free)} are free`;
+      const reason = `the VM needs ${formatBytes(placedVm.vmIndexOf.memoryBytes)}, and ${formatBytes(free)} are free`;
       return [{ host: name, rule: 'room', reason }];
     }
     const affinity = this.#affinityRules[violation.affinity];
@@ -210,47 +218,53 @@ export class PlacementChecker {
     ];
   }
 
-  #problemVm(place: PlacedVm): ProblemVm {
-    const { vm, rules, host } = place;
-    const isStuck = vm.held !== null || rules.isPinned;
-    const allowed = isStuck
-      ? this.#mask(host, (each) => each === this.#host(host))
-      : this.#unrefusedHostMask(place);
+  #problemVm(placedVm: PlacedVm): ProblemVm {
+    const { vmIndexOf, rules, hostIndexOf } = placedVm;
+    const isImmovable = vmIndexOf.held !== null || rules.isPinned;
+    const allowed = isImmovable
+      ? this.#mask(hostIndexOf, (each) => each === this.#host(hostIndexOf))
+      : this.#unrefusedHostMask(placedVm);
     return {
-      host,
-      needs: [vm.memoryBytes, vm.cpus],
-      moveCost: vm.memoryBytes,
+      host: hostIndexOf,
+      needs: [vmIndexOf.memoryBytes, vmIndexOf.cpus],
+      moveCost: vmIndexOf.memoryBytes,
       allowed,
       service: 0,
     };
   }
 
-  #unrefusedHostMask(place: PlacedVm): Uint8Array {
-    const { refusedBy } = place.vm;
-    const suitable = this.#suitableHostMask(place);
-    if (refusedBy === undefined) return suitable;
-    return suitable.map((isSuitable, host) =>
+  #unrefusedHostMask(placedVm: PlacedVm): Uint8Array {
+    const { refusedBy } = placedVm.vmIndexOf;
+    const suitableHosts = this.#suitableHostMask(placedVm);
+    if (refusedBy === undefined) return suitableHosts;
+    return suitableHosts.map((isSuitable, host) =>
       refusedBy.has(this.hostName(host)) ? 0 : isSuitable,
     );
   }
 
-  #suitableHostMask(place: PlacedVm): Uint8Array {
-    const requirements = [place.vm.machine, place.vm.cpu, place.rules.requires, place.rules.near];
-    return this.#mask(requirements, (host) => mismatches(place, host).length === 0);
+  #suitableHostMask(placedVm: PlacedVm): Uint8Array {
+    const requirements = [
+      placedVm.vmIndexOf.machine,
+      placedVm.vmIndexOf.cpu,
+      placedVm.rules.requires,
+      placedVm.rules.near,
+    ];
+    return this.#mask(requirements, (host) => suitabilityRefusals(placedVm, host).length === 0);
   }
 
   #mask(requirements: unknown, isAllowed: (host: HostFacts) => boolean): Uint8Array {
     const key = JSON.stringify(requirements);
     const mask =
-      this.#masks.get(key) ?? Uint8Array.from(this.#hosts, (host) => Number(isAllowed(host)));
-    this.#masks.set(key, mask);
+      this.#hostMaskCache.get(key) ??
+      Uint8Array.from(this.#hosts, (host) => Number(isAllowed(host)));
+    this.#hostMaskCache.set(key, mask);
     return mask;
   }
 
   #placedVm(vm: number): PlacedVm {
-    const place = this.#placedVms[vm];
-    assert(place !== undefined, 'the VM index is in range');
-    return place;
+    const placedVm = this.#placedVms[vm];
+    assert(placedVm !== undefined, 'the VM index is in range');
+    return placedVm;
   }
 
   #host(host: number): HostFacts {
@@ -261,9 +275,12 @@ export class PlacementChecker {
 }
 
 /** Why a host does not suit a VM, whether or not the VM may move now. */
-function mismatches({ vm, rules }: PlacedVm, host: HostFacts): readonly HostRefusal[] {
+function suitabilityRefusals(
+  { vmIndexOf, rules }: PlacedVm,
+  host: HostFacts,
+): readonly HostRefusal[] {
   return hostRefusals(
-    { ...vm, held: null, refusedBy: undefined },
+    { ...vmIndexOf, held: null, refusedBy: undefined },
     { ...rules, isPinned: false },
     host,
   );
@@ -273,15 +290,15 @@ function mismatches({ vm, rules }: PlacedVm, host: HostFacts): readonly HostRefu
  * Maps each host that is being evacuated to the plan that does so. If two concurrent plans each
  * move VMs onto the host that the other evacuates, the plan with the lower id wins.
  */
-function leavingHosts(
+function planByEvacuatedHost(
   hosts: readonly HostFacts[],
   planId: string,
   goal: PlanGoal | undefined,
 ): ReadonlyMap<string, string> {
   const own = goal?.type === 'evacuate' ? goal.subject : null;
-  const yields = ({ id, into }: RunningPlan): boolean =>
+  const yieldsToThisPlan = ({ id, into }: RunningPlan): boolean =>
     planId !== '' && id > planId && own !== null && into.includes(own);
-  const plans = hosts.flatMap(({ plans }) => plans).filter((plan) => !yields(plan));
+  const plans = hosts.flatMap(({ plans }) => plans).filter((plan) => !yieldsToThisPlan(plan));
   const leaving = new Map<string, string>(
     plans.flatMap(({ id, leaving }) => leaving.map((host) => [host, `plan ${id}`])),
   );

@@ -13,7 +13,10 @@ export interface HostAssignment {
  * The cluster's total cost after the migration. Rounded, because floating-point sums drift and
  * equivalent hosts must compare equal.
  */
-export function costOf({ evaluator }: PlacementChecker, { vm, host }: HostAssignment): number {
+export function costAfterAssignment(
+  { evaluator }: PlacementChecker,
+  { vm, host }: HostAssignment,
+): number {
   const currentHost = evaluator.hostOf(vm);
   evaluator.move(vm, host);
   const { cost } = evaluator;
@@ -27,18 +30,23 @@ export function costOf({ evaluator }: PlacementChecker, { vm, host }: HostAssign
  */
 export function orderLegally(
   checker: PlacementChecker,
-  choices: readonly HostAssignment[],
+  assignments: readonly HostAssignment[],
 ): readonly HostAssignment[] | null {
   const { evaluator } = checker;
-  const targets = new Map(choices.map(({ vm, host }) => [vm, host]));
-  const before = choices.map(({ vm }) => ({ vm, host: evaluator.hostOf(vm) }));
+  const targets = new Map(assignments.map(({ vm, host }) => [vm, host]));
+  const originalAssignments = assignments.map(({ vm }) => ({ vm, host: evaluator.hostOf(vm) }));
   const ordered = new Set<HostAssignment>();
-  const isNext = (choice: HostAssignment): boolean =>
-    !ordered.has(choice) && checker.refusals(choice.vm, choice.host, targets).length === 0;
-  for (let next = choices.find(isNext); next !== undefined; next = choices.find(isNext)) {
+  const canRunNext = (assignment: HostAssignment): boolean =>
+    !ordered.has(assignment) &&
+    checker.refusals(assignment.vm, assignment.host, targets).length === 0;
+  for (
+    let next = assignments.find(canRunNext);
+    next !== undefined;
+    next = assignments.find(canRunNext)
+  ) {
     evaluator.move(next.vm, next.host);
     ordered.add(next);
   }
-  for (const { vm, host } of before) evaluator.move(vm, host);
-  return ordered.size === choices.length ? [...ordered] : null;
+  for (const { vm, host } of originalAssignments) evaluator.move(vm, host);
+  return ordered.size === assignments.length ? [...ordered] : null;
 }

@@ -4,10 +4,10 @@ import {
   type GroupMove,
   type HostLimits,
   type MoveEstimate,
-  NO_LIMITS,
+  NO_HOST_LIMITS,
   type VmRules,
 } from '../../ports/placement.ts';
-import type { QemuOffer } from '../../ports/vmm/host.ts';
+import type { QemuCapabilities } from '../../ports/vmm/host.ts';
 import type { GuestProfile } from '../forecast/migration-meter.ts';
 
 export interface HostFacts extends HostLimits {
@@ -27,7 +27,7 @@ export interface HostFacts extends HostLimits {
   /**
    * The CPU features that this host can offer to VMs. Absent or empty if it runs an older release.
    */
-  readonly cpuFeatures?: QemuOffer['cpuFeatures'];
+  readonly cpuFeatures?: QemuCapabilities['cpuFeatures'];
   /** The plans that this host is executing. */
   readonly plans: readonly RunningPlan[];
   /** The host's limit on concurrent migrations; 0 is unlimited. */
@@ -111,7 +111,7 @@ export interface Cluster {
 }
 
 export const EMPTY_HOST: HostFacts = {
-  ...NO_LIMITS,
+  ...NO_HOST_LIMITS,
   name: '',
   vms: [],
   labels: {},
@@ -132,7 +132,7 @@ export const EMPTY_VM: VmFacts = {
   machine: {},
 };
 
-export function hostOf(cluster: Cluster, name: string): HostFacts | undefined {
+export function findHostFacts(cluster: Cluster, name: string): HostFacts | undefined {
   return cluster.hosts.find((host) => host.name === name);
 }
 
@@ -141,19 +141,22 @@ export function hostOf(cluster: Cluster, name: string): HostFacts | undefined {
  * too: one that was fenced reports its outdated process until it has caught up with the log.
  */
 export function hostOfVm({ hosts, ownerOf }: Cluster, vm: string): HostFacts | undefined {
-  const reporting = hosts.filter(({ vms }) => vms.some(({ name }) => name === vm));
-  return reporting.find(({ name }) => name === ownerOf?.(vm)) ?? reporting[0];
+  const reportingHosts = hosts.filter(({ vms }) => vms.some(({ name }) => name === vm));
+  return reportingHosts.find(({ name }) => name === ownerOf?.(vm)) ?? reportingHosts[0];
 }
 
 /** All migrations in progress, whether or not they belong to a plan. */
-export function openMigrations({ hosts }: Cluster): readonly MigrationFacts[] {
+export function migrationsInProgress({ hosts }: Cluster): readonly MigrationFacts[] {
   return hosts.flatMap(({ moves: migrations }) =>
     migrations.filter(({ state }) => state === 'moving'),
   );
 }
 
 /** The memory that the destination has reserved for a held migration; 0 for any other. */
-export function heldBytes(cluster: Cluster, { vm, to }: Pick<MigrationRoute, 'vm' | 'to'>): number {
-  const copies = hostOf(cluster, to)?.heldCopies ?? {};
+export function heldMigrationBytes(
+  cluster: Cluster,
+  { vm, to }: Pick<MigrationRoute, 'vm' | 'to'>,
+): number {
+  const copies = findHostFacts(cluster, to)?.heldCopies ?? {};
   return Object.hasOwn(copies, vm) ? (copies[vm] ?? 0) : 0;
 }

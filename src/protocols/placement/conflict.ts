@@ -8,27 +8,31 @@ import type { HostRefusal } from '../../ports/placement.ts';
  * The limit on search steps. It is needed because the search time is exponential in the size of the
  * answer.
  */
-const TRIES_MAX = 20_000;
+const SEARCH_STEPS_MAX = 20_000;
 
 /**
  * Returns the rules' names, sorted. If the search runs out of tries, returns the smallest set
  * found.
  */
 export function smallestConflictingRuleSet(refusals: readonly HostRefusal[]): readonly string[] {
-  const byHost = new Map<string, readonly string[]>();
+  const ruleNamesByHost = new Map<string, readonly string[]>();
   for (const { host, rule, name = rule } of refusals) {
-    byHost.set(host, [...(byHost.get(host) ?? []), name].sort());
+    ruleNamesByHost.set(host, [...(ruleNamesByHost.get(host) ?? []), name].sort());
   }
-  const kinds = [...new Map([...byHost.values()].map((names) => [names.join(), names])).values()];
-  let fewest = [...new Set(kinds.flat())];
+  const distinctRuleSets = [
+    ...new Map([...ruleNamesByHost.values()].map((names) => [names.join(), names])).values(),
+  ];
+  let smallestSet = [...new Set(distinctRuleSets.flat())];
   let tries = 0;
-  const extend = (chosen: string[]): void => {
+  const extend = (chosenRules: string[]): void => {
     tries += 1;
-    if (chosen.length >= fewest.length || tries > TRIES_MAX) return;
-    const open = kinds.find((names) => !names.some((name) => chosen.includes(name)));
-    if (open === undefined) fewest = chosen;
-    else for (const name of open) extend([...chosen, name]);
+    if (chosenRules.length >= smallestSet.length || tries > SEARCH_STEPS_MAX) return;
+    const uncoveredRuleSet = distinctRuleSets.find(
+      (names) => !names.some((name) => chosenRules.includes(name)),
+    );
+    if (uncoveredRuleSet === undefined) smallestSet = chosenRules;
+    else for (const name of uncoveredRuleSet) extend([...chosenRules, name]);
   };
   extend([]);
-  return fewest.sort();
+  return smallestSet.sort();
 }

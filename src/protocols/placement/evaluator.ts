@@ -7,7 +7,7 @@ import { assert } from '../../util/assert.ts';
 import { AffinityCounts } from './affinity-counts.ts';
 import { HostLoads } from './host-loads.ts';
 import { MigrationTally } from './migration-tally.ts';
-import type { AffinityConstraint, Problem, ProblemVm } from './problem.ts';
+import type { AffinityConstraint, PlacementModel, ProblemVm } from './problem.ts';
 
 /** A constraint that a VM would break, with the index of the resource or tie (affinity rule). */
 export type Violation =
@@ -18,49 +18,49 @@ export type Violation =
 interface AffinityMembership {
   readonly counts: AffinityCounts;
   readonly affinity: number;
-  readonly isOther: boolean;
+  readonly isNearTarget: boolean;
 }
 
-export class Evaluator {
-  readonly problem: Problem;
+export class PlacementEvaluator {
+  readonly problem: PlacementModel;
   readonly loads: HostLoads;
-  readonly #hosts: Int32Array;
+  readonly #hostByVm: Int32Array;
   readonly #migrationTally: MigrationTally;
   /** For each VM, the ties (affinity rules) that involve it. */
-  readonly #parts: readonly (readonly AffinityMembership[])[];
+  readonly #membershipsByVm: readonly (readonly AffinityMembership[])[];
   #affinityViolationCount = 0;
-  #misplacedCount = 0;
+  #misplacedVmCount = 0;
 
-  constructor(problem: Problem) {
+  constructor(problem: PlacementModel) {
     const { vms, affinities } = problem;
     this.problem = problem;
     this.loads = new HostLoads(problem);
     this.#migrationTally = new MigrationTally(problem);
-    this.#hosts = Int32Array.from(vms, ({ host }) => host);
-    const parts: AffinityMembership[][] = vms.map(() => []);
+    this.#hostByVm = Int32Array.from(vms, ({ host }) => host);
+    const memberships: AffinityMembership[][] = vms.map(() => []);
     for (const [index, affinity] of affinities.entries()) {
       const counts = new AffinityCounts(affinity);
       for (const vm of affinity.members) {
-        parts[vm]?.push({ counts, affinity: index, isOther: false });
+        memberships[vm]?.push({ counts, affinity: index, isNearTarget: false });
         counts.count(this.hostOf(vm), 1);
       }
       for (const vm of affinity.type === 'near' ? affinity.others : []) {
-        parts[vm]?.push({ counts, affinity: index, isOther: true });
+        memberships[vm]?.push({ counts, affinity: index, isNearTarget: true });
         counts.countOther(this.hostOf(vm), 1);
       }
       this.#affinityViolationCount += counts.violationCount;
     }
-    this.#parts = parts;
-    for (const vm of vms.keys()) this.#misplacedCount += this.#isMisplaced(vm);
+    this.#membershipsByVm = memberships;
+    for (const vm of vms.keys()) this.#misplacedVmCount += this.#isMisplaced(vm);
   }
 
   hostOf(vm: number): number {
-    return this.#hosts[vm] as number;
+    return this.#hostByVm[vm] as number;
   }
 
   /** The number of rule violations; 0 means that the placement is legal. */
   get violationCount(): number {
-    return this.#affinityViolationCount + this.loads.overcommittedCount + this.#misplacedCount;
+    return this.#affinityViolationCount + this.loads.overcommittedCount + this.#misplacedVmCount;
   }
 
   get cost(): number {
@@ -71,17 +71,17 @@ export class Evaluator {
   move(vm: number, host: number): void {
     const from = this.hostOf(vm);
     if (from === host) return;
-    this.#misplacedCount -= this.#isMisplaced(vm);
-    this.#hosts[vm] = host;
-    this.#misplacedCount += this.#isMisplaced(vm);
+    this.#misplacedVmCount -= this.#isMisplaced(vm);
+    this.#hostByVm[vm] = host;
+    this.#misplacedVmCount += this.#isMisplaced(vm);
     this.#migrationTally.recordMigration(vm, from, host);
     this.loads.change(vm, from, -1);
     this.loads.change(vm, host, 1);
-    for (const { counts, isOther } of this.#partsOf(vm)) {
+    for (const { counts, isNearTarget } of this.#partsOf(vm)) {
       const { zones } = counts.affinity;
       if (zones[from] === zones[host]) continue;
       this.#affinityViolationCount -= counts.violationCount;
-      if (isOther) {
+      if (isNearTarget) {
         counts.countOther(from, -1);
         counts.countOther(host, 1);
       } else {
@@ -92,7 +92,7 @@ export class Evaluator {
     }
   }
 
-  /** A fast necessary check: if this returns false, `breaches` refuses the move too. */
+  /** A fast necessary check: if this returns false, `violations` refuses the move too. */
   mayFit(vm: number, host: number): boolean {
     return this.#vm(vm).allowed?.[host] !== 0 && this.loads.fits(vm, host);
   }
@@ -100,37 +100,40 @@ export class Evaluator {
   /** The constraints that `vm` would break on `host`. Empty when the move is allowed. */
   violationsOn(vm: number, host: number): readonly Violation[] {
     const from = this.hostOf(vm);
-    const breaches: Violation[] = this.#vm(vm).allowed?.[host] === 0 ? [{ type: 'allowed' }] : [];
-    const parts = this.#partsOf(vm);
-    const before = parts.map(({ counts }) => counts.violationCount);
+    const violations: Violation[] = this.#vm(vm).allowed?.[host] === 0 ? [{ type: 'allowed' }] : [];
+    const memberships = this.#partsOf(vm);
+    const before = memberships.map(({ counts }) => counts.violationCount);
     this.move(vm, host);
     for (const resource of this.problem.resources.keys()) {
-      if (this.loads.freeCapacity(host, resource) < 0) breaches.push({ type: 'room', resource });
+      if (this.loads.freeCapacity(host, resource) < 0) violations.push({ type: 'room', resource });
     }
-    for (const [at, { counts, affinity, isOther }] of parts.entries()) {
+    for (const [at, { counts, affinity, isNearTarget }] of memberships.entries()) {
       const { type } = counts.affinity;
       // A move must reduce the violations of a `together` rule, and must not add to those of a
       // `spread` rule.
-      const tolerated = (before[at] as number) - (type === 'together' ? 1 : 0);
+      const toleratedViolations = (before[at] as number) - (type === 'together' ? 1 : 0);
       const isBroken =
         type === 'together' || type === 'spread'
-          ? counts.violationCount > Math.max(0, tolerated)
-          : counts.violationsAt(isOther ? from : host) > 0;
-      if (isBroken && from !== host) breaches.push({ type, affinity });
+          ? counts.violationCount > Math.max(0, toleratedViolations)
+          : counts.violationsAt(isNearTarget ? from : host) > 0;
+      if (isBroken && from !== host) violations.push({ type, affinity });
     }
     this.move(vm, from);
-    return breaches;
+    return violations;
   }
 
   /** The ties (affinity rules) that `vm` violates on its current host. */
   affinityViolations(vm: number): readonly Violation[] {
     return this.#partsOf(vm)
-      .filter(({ counts, isOther }) => !isOther && counts.contributesToViolation(this.hostOf(vm)))
+      .filter(
+        ({ counts, isNearTarget }) =>
+          !isNearTarget && counts.contributesToViolation(this.hostOf(vm)),
+      )
       .map(({ counts, affinity }) => ({ type: counts.affinity.type, affinity }));
   }
 
   #partsOf(vm: number): readonly AffinityMembership[] {
-    return this.#parts[vm] as readonly AffinityMembership[];
+    return this.#membershipsByVm[vm] as readonly AffinityMembership[];
   }
 
   #vm(vm: number): ProblemVm {

@@ -1,9 +1,9 @@
 /** Each host's load, its free capacity, and the cost of that load. */
 import { assert } from '../../util/assert.ts';
-import type { Problem, ProblemHost, ProblemVm } from './problem.ts';
+import type { PlacementModel, ProblemHost, ProblemVm } from './problem.ts';
 
 export class HostLoads {
-  readonly #problem: Problem;
+  readonly #problem: PlacementModel;
   readonly #resourceCount: number;
   /**
    * Resource use by host and resource. `#load` counts the VMs now placed on a host. `#reservedLoad` also
@@ -11,12 +11,12 @@ export class HostLoads {
    */
   readonly #load: Float64Array;
   readonly #reservedLoad: Float64Array;
-  readonly #costs: Float64Array;
-  #cost = 0;
+  readonly #costByHost: Float64Array;
+  #totalCost = 0;
   /** The number of (host, resource) pairs that are overcommitted. */
   #overcommittedCount = 0;
 
-  constructor(problem: Problem) {
+  constructor(problem: PlacementModel) {
     const { hosts, resources, vms } = problem;
     this.#problem = problem;
     this.#resourceCount = resources.length;
@@ -28,16 +28,16 @@ export class HostLoads {
       }
     }
     this.#reservedLoad = this.#load.slice();
-    this.#costs = Float64Array.from(hosts, (_, host) => this.#costOf(host));
+    this.#costByHost = Float64Array.from(hosts, (_, host) => this.#costOf(host));
     for (const host of hosts.keys()) {
-      this.#cost += this.#costs[host] as number;
+      this.#totalCost += this.#costByHost[host] as number;
       for (const resource of resources.keys())
         this.#overcommittedCount += this.#isOvercommitted(host, resource);
     }
   }
 
   get cost(): number {
-    return this.#cost;
+    return this.#totalCost;
   }
 
   get overcommittedCount(): number {
@@ -61,18 +61,19 @@ export class HostLoads {
   fits(vm: number, host: number): boolean {
     const { host: first, needs } = this.#vm(vm);
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {
-      const isHeld = first === host && this.#isTransient(resource);
-      if (!isHeld && (needs[resource] as number) > this.freeCapacity(host, resource)) return false;
+      const staysReserved = first === host && this.#isTransient(resource);
+      if (!staysReserved && (needs[resource] as number) > this.freeCapacity(host, resource))
+        return false;
     }
     return true;
   }
 
-  /** `by` is 1 when `vm` comes to a host, -1 when it leaves. */
-  change(vm: number, host: number, by: 1 | -1): void {
+  /** `delta` is 1 when `vm` comes to a host, -1 when it leaves. */
+  change(vm: number, host: number, delta: 1 | -1): void {
     const { host: first, needs } = this.#vm(vm);
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {
       const at = this.#indexOf(host, resource);
-      const amount = by * (needs[resource] as number);
+      const amount = delta * (needs[resource] as number);
       this.#load[at] = (this.#load[at] as number) + amount;
       // Some resources (memory) stay reserved on the VM's original host until all migrations end.
       if (first === host && this.#isTransient(resource)) continue;
@@ -81,8 +82,8 @@ export class HostLoads {
       this.#overcommittedCount += this.#isOvercommitted(host, resource);
     }
     const cost = this.#costOf(host);
-    this.#cost += cost - (this.#costs[host] as number);
-    this.#costs[host] = cost;
+    this.#totalCost += cost - (this.#costByHost[host] as number);
+    this.#costByHost[host] = cost;
   }
 
   #indexOf(host: number, resource: number): number {
@@ -99,12 +100,13 @@ export class HostLoads {
 
   #costOf(host: number): number {
     const { resources, balances } = this.#problem;
-    const { capacity, safety } = this.#host(host);
+    const { capacity, overloadThresholds } = this.#host(host);
     const first = this.#indexOf(host, 0);
     let cost = 0;
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {
-      const above = (this.#load[first + resource] as number) - (safety[resource] as number);
-      if (above > 0) cost += above * (resources[resource]?.loadWeight ?? 0);
+      const overload =
+        (this.#load[first + resource] as number) - (overloadThresholds[resource] as number);
+      if (overload > 0) cost += overload * (resources[resource]?.loadWeight ?? 0);
     }
     for (const { against, of, target, weight } of balances) {
       const free = (capacity[against] as number) - (this.#load[first + against] as number);

@@ -2,25 +2,25 @@
 import type { HostRefusal, VmRules } from '../../ports/placement.ts';
 import type { HostFacts, VmFacts } from './cluster.ts';
 
-type Reason = Omit<HostRefusal, 'host'>;
+type RefusalReason = Omit<HostRefusal, 'host'>;
 
 /** The name of the rule that a failed dry run stands for. */
-export const CHECK_RULE = 'migrate --check';
+export const DRY_RUN_RULE_NAME = 'migrate --check';
 
-export function checkRefusal(reason: string): Reason {
-  return { rule: 'state', name: CHECK_RULE, reason };
+export function dryRunRefusal(reason: string): RefusalReason {
+  return { rule: 'state', name: DRY_RUN_RULE_NAME, reason };
 }
 
 export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): readonly HostRefusal[] {
-  const refused = vm.refusedBy?.get(host.name);
+  const dryRunReason = vm.refusedBy?.get(host.name);
   const reasons = [
-    ...(refused === undefined ? [] : [checkRefusal(refused)]),
+    ...(dryRunReason === undefined ? [] : [dryRunRefusal(dryRunReason)]),
     ...(vm.held === null ? [] : [{ rule: 'state', reason: vm.held } as const]),
     ...(rules.isPinned ? [{ rule: 'pinned', reason: 'an operator pinned the VM' } as const] : []),
-    ...machineReasons(vm, host),
-    ...cpuReasons(vm, host),
-    ...labelReasons(rules, host),
-    ...latencyReasons(rules, host),
+    ...machineRefusals(vm, host),
+    ...cpuRefusals(vm, host),
+    ...labelRefusals(rules, host),
+    ...latencyRefusals(rules, host),
   ];
   return reasons.map((reason) => ({ host: host.name, ...reason }));
 }
@@ -29,27 +29,27 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
  * Why the host cannot provide the VM's machine properties, such as its architecture. A property
  * that either side does not report is not checked here, but later when the migration starts.
  */
-function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
-  return Object.entries(vm.machine).flatMap(([what, needed]) => {
-    const hostValue = host.machine[what];
+function machineRefusals(vm: VmFacts, host: HostFacts): readonly RefusalReason[] {
+  return Object.entries(vm.machine).flatMap(([property, needed]) => {
+    const hostValue = host.machine[property];
     if (hostValue === undefined || hostValue.includes(needed)) return [];
     // Ignore a different CPU model if the host reports its CPU features, which are compared
     // instead. A newer CPU is fine, because QEMU can hide its extra features.
-    if (what === 'processor' && offeredCpuFeatures(vm, host) !== undefined) return [];
-    return [{ rule: 'machine', reason: `that host lacks the ${what} ${needed}` }];
+    if (property === 'processor' && offeredCpuFeatures(vm, host) !== undefined) return [];
+    return [{ rule: 'machine', reason: `that host lacks the ${property} ${needed}` }];
   });
 }
 
-function cpuReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
+function cpuRefusals(vm: VmFacts, host: HostFacts): readonly RefusalReason[] {
   const offered = offeredCpuFeatures(vm, host);
   if (vm.cpu === undefined || offered === undefined) return [];
   const hostValue = new Set(offered);
   const missing = vm.cpu.features.filter((feature) => !hostValue.has(feature));
   if (missing.length === 0) return [];
   const [accelerator] = vm.cpu.kind.split(' ');
-  const lacks =
+  const missingText =
     hostValue.size === 0 ? `accelerator ${accelerator}` : `CPU features ${missing.join(', ')}`;
-  return [{ rule: 'machine', reason: `that host lacks the ${lacks}` }];
+  return [{ rule: 'machine', reason: `that host lacks the ${missingText}` }];
 }
 
 function offeredCpuFeatures({ cpu }: VmFacts, host: HostFacts): readonly string[] | undefined {
@@ -59,7 +59,7 @@ function offeredCpuFeatures({ cpu }: VmFacts, host: HostFacts): readonly string[
     : undefined;
 }
 
-function labelReasons({ requires }: VmRules, { labels }: HostFacts): readonly Reason[] {
+function labelRefusals({ requires }: VmRules, { labels }: HostFacts): readonly RefusalReason[] {
   return Object.entries(requires).flatMap(([label, values]) => {
     const hostValue = labels[label];
     if (hostValue !== undefined && values.includes(hostValue)) return [];
@@ -76,17 +76,21 @@ function labelReasons({ requires }: VmRules, { labels }: HostFacts): readonly Re
   });
 }
 
-function latencyReasons({ near }: VmRules, host: HostFacts): readonly Reason[] {
-  return Object.entries(near).flatMap(([peer, most]) => {
+function latencyRefusals({ near }: VmRules, host: HostFacts): readonly RefusalReason[] {
+  return Object.entries(near).flatMap(([peer, rttMsMax]) => {
     const hostValue = peer === host.name ? 0 : host.roundTripsMs[peer];
-    if (hostValue !== undefined && hostValue <= most) return [];
+    if (hostValue !== undefined && hostValue <= rttMsMax) return [];
     const latencyText =
       hostValue === undefined
         ? 'the round-trip time is unknown'
         : `the round-trip time is ${hostValue.toFixed(1)} ms`;
-    const name = `near ${peer}=${most}ms`;
+    const name = `near ${peer}=${rttMsMax}ms`;
     return [
-      { rule: 'near', name, reason: `the VM needs ${peer} within ${most} ms, and ${latencyText}` },
+      {
+        rule: 'near',
+        name,
+        reason: `the VM needs ${peer} within ${rttMsMax} ms, and ${latencyText}`,
+      },
     ];
   });
 }

@@ -8,23 +8,23 @@ import type { HostAssignment } from './choices.ts';
 import type { Cluster } from './cluster.ts';
 
 /** A host is too full if its memory use exceeds the cluster's mean share by this much. */
-const TOLERANCE = 0.05;
+const MEMORY_FRACTION_TOLERANCE = 0.05;
 /**
  * The limit on migrations in one rebalancing plan, to keep it short enough to review. Rebalancing
  * again continues from there.
  */
-const MIGRATIONS_MAX = 100;
+const REBALANCE_MIGRATIONS_MAX = 100;
 /** The number of hosts tried for each VM, the emptiest first. */
-const TARGETS_MAX = 16;
+const TARGET_HOSTS_MAX = 16;
 
 /** The share of its memory that a host may use before it counts as too full. */
 export function balancedMemoryFraction({ hosts }: Cluster): number {
-  const total = hosts.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  const taken = hosts.reduce(
+  const totalBytes = hosts.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+  const usedBytes = hosts.reduce(
     (sum, { vms }) => sum + vms.reduce((all, vm) => all + vm.memoryBytes, 0),
     0,
   );
-  return total === 0 ? 1 : Math.min(1, taken / total + TOLERANCE);
+  return totalBytes === 0 ? 1 : Math.min(1, usedBytes / totalBytes + MEMORY_FRACTION_TOLERANCE);
 }
 
 /**
@@ -38,21 +38,23 @@ export function balanceMemory(
   const { evaluator } = checker;
   const vmsByHost: Set<number>[] = cluster.hosts.map(() => new Set());
   for (const vm of evaluator.problem.vms.keys()) vmsByHost[evaluator.hostOf(vm)]?.add(vm);
-  const share = (host: number): number =>
+  const memoryFractionOf = (host: number): number =>
     evaluator.loads.load(host, 0) / Math.max(1, cluster.hosts[host]?.memoryBytes ?? 1);
-  const settled = new Set<number>();
+  const settledHosts = new Set<number>();
   const migrations: HostAssignment[] = [];
-  while (migrations.length < MIGRATIONS_MAX && settled.size < cluster.hosts.length) {
-    const byShare = [...cluster.hosts.keys()].sort((a, b) => share(b) - share(a));
-    const fullest = byShare.find((host) => !settled.has(host));
+  while (migrations.length < REBALANCE_MIGRATIONS_MAX && settledHosts.size < cluster.hosts.length) {
+    const hostsFullestFirst = [...cluster.hosts.keys()].sort(
+      (a, b) => memoryFractionOf(b) - memoryFractionOf(a),
+    );
+    const fullest = hostsFullestFirst.find((host) => !settledHosts.has(host));
     if (fullest === undefined) break;
     const best = bestMigration(
       checker,
       [...(vmsByHost[fullest] ?? [])],
-      byShare.slice(-TARGETS_MAX),
+      hostsFullestFirst.slice(-TARGET_HOSTS_MAX),
     );
     if (best === null) {
-      settled.add(fullest);
+      settledHosts.add(fullest);
       continue;
     }
     vmsByHost[fullest]?.delete(best.vm);
@@ -74,7 +76,7 @@ function bestMigration(
 ): HostAssignment | null {
   const { evaluator } = checker;
   const { cost } = evaluator;
-  const gains: (HostAssignment & { readonly after: number })[] = [];
+  const improvingMigrations: (HostAssignment & { readonly after: number })[] = [];
   for (const vm of vms) {
     const currentHost = evaluator.hostOf(vm);
     if (evaluator.problem.vms[vm]?.host !== currentHost) continue;
@@ -83,9 +85,11 @@ function bestMigration(
       evaluator.move(vm, host);
       const after = evaluator.cost;
       evaluator.move(vm, currentHost);
-      if (after < cost) gains.push({ vm, host, after });
+      if (after < cost) improvingMigrations.push({ vm, host, after });
     }
   }
-  gains.sort((a, b) => a.after - b.after);
-  return gains.find(({ vm, host }) => checker.refusals(vm, host).length === 0) ?? null;
+  improvingMigrations.sort((a, b) => a.after - b.after);
+  return (
+    improvingMigrations.find(({ vm, host }) => checker.refusals(vm, host).length === 0) ?? null
+  );
 }

@@ -2,17 +2,17 @@
  * Tracks the cost of the migrations that a candidate placement would need, from each VM's original
  * host to its planned one.
  */
-import type { Problem } from './problem.ts';
+import type { PlacementModel } from './problem.ts';
 
 export class MigrationTally {
-  readonly #problem: Problem;
+  readonly #problem: PlacementModel;
   readonly #migratedCountByService: Int32Array;
   /** Element n is the number of services that have n migrated VMs. */
   readonly #servicesByMigratedCount: Int32Array;
-  #largestServiceCount = 0;
+  #mostMigratedPerService = 0;
   #cost = 0;
 
-  constructor(problem: Problem) {
+  constructor(problem: PlacementModel) {
     const { vms } = problem;
     const serviceCount = vms.reduce((most, { service }) => Math.max(most, service + 1), 0);
     this.#problem = problem;
@@ -22,7 +22,7 @@ export class MigrationTally {
   }
 
   get cost(): number {
-    return this.#cost + this.#largestServiceCount * this.#problem.migrationCosts.perService;
+    return this.#cost + this.#mostMigratedPerService * this.#problem.migrationCosts.perService;
   }
 
   recordMigration(vm: number, from: number, to: number): void {
@@ -36,18 +36,18 @@ export class MigrationTally {
     const { vms, migrationCosts } = this.#problem;
     const entry = vms[vm];
     if (entry === undefined || entry.host === host) return 0;
-    const between = migrationCosts.between?.[entry.host]?.[host] ?? 0;
-    return entry.moveCost * migrationCosts.perVm + between;
+    const hostPairCost = migrationCosts.byHostPair?.[entry.host]?.[host] ?? 0;
+    return entry.moveCost * migrationCosts.perVm + hostPairCost;
   }
 
-  #count(service: number, by: 1 | -1): void {
+  #count(service: number, delta: 1 | -1): void {
     const migratedCount = this.#migratedCountByService[service] as number;
     const counts = this.#servicesByMigratedCount;
     counts[migratedCount] = (counts[migratedCount] as number) - 1;
-    counts[migratedCount + by] = (counts[migratedCount + by] as number) + 1;
-    this.#migratedCountByService[service] = migratedCount + by;
-    this.#largestServiceCount = Math.max(this.#largestServiceCount, migratedCount + by);
-    while (this.#largestServiceCount > 0 && counts[this.#largestServiceCount] === 0)
-      this.#largestServiceCount -= 1;
+    counts[migratedCount + delta] = (counts[migratedCount + delta] as number) + 1;
+    this.#migratedCountByService[service] = migratedCount + delta;
+    this.#mostMigratedPerService = Math.max(this.#mostMigratedPerService, migratedCount + delta);
+    while (this.#mostMigratedPerService > 0 && counts[this.#mostMigratedPerService] === 0)
+      this.#mostMigratedPerService -= 1;
   }
 }

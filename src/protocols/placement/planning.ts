@@ -7,20 +7,22 @@ import type {
   StayingVm,
 } from '../../ports/placement.ts';
 import { PlacementChecker } from './checker.ts';
-import { costOf, type HostAssignment, orderLegally } from './choices.ts';
+import { costAfterAssignment, type HostAssignment, orderLegally } from './choices.ts';
 import type { Cluster, MigrationRoute } from './cluster.ts';
 import { smallestConflictingRuleSet } from './conflict.ts';
 import { balancedMemoryFraction, balanceMemory } from './levelling.ts';
 import { searchRepacking } from './repacking.ts';
-import { Demands, uncontendedBytesPerSec } from './schedule/demands.ts';
-import { timetable } from './schedule/timetable.ts';
+import { DemandEstimator, uncontendedBytesPerSec } from './schedule/demands.ts';
+import { estimateTimetable } from './schedule/timetable.ts';
 
 export interface PlannedSteps extends Pick<Plan, 'isOptimal'> {
-  readonly steps: readonly Step[];
+  readonly steps: readonly PlannedStep[];
   readonly stays: readonly StayingVm[];
 }
 
-export type Step = Omit<PlannedMove, 'state' | 'problem'> & { readonly problem?: PlacementProblem };
+export type PlannedStep = Omit<PlannedMove, 'state' | 'problem'> & {
+  readonly problem?: PlacementProblem;
+};
 
 /** The rate used to rank links when a host has measured none. Time estimates never use it. */
 const NOMINAL_BYTES_PER_SEC = 125e6;
@@ -49,19 +51,19 @@ export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
  * Builds a plan from the given migrations, which must obey the placement rules when run in the
  * given order.
  */
-export function planOf(
+export function planFromAssignments(
   goal: PlanGoal,
   cluster: Cluster,
-  choices: readonly HostAssignment[],
+  assignments: readonly HostAssignment[],
 ): PlannedSteps {
   const planner = new Planner(checkerFor(goal, cluster), cluster, goal);
-  planner.adoptAssignments(choices);
+  planner.adoptAssignments(assignments);
   return planner.finish();
 }
 
 export function checkerFor(goal: PlanGoal, cluster: Cluster): PlacementChecker {
   const balanceOptions =
-    goal.type === 'rebalance' ? { safeShare: balancedMemoryFraction(cluster) } : {};
+    goal.type === 'rebalance' ? { safeMemoryFraction: balancedMemoryFraction(cluster) } : {};
   return new PlacementChecker(cluster, { goal, ...balanceOptions });
 }
 
@@ -69,19 +71,19 @@ class Planner {
   readonly #checker: PlacementChecker;
   readonly #cluster: Cluster;
   readonly #goal: PlanGoal;
-  readonly #demands: Demands;
-  #choices: readonly HostAssignment[] = [];
+  readonly #demands: DemandEstimator;
+  #assignments: readonly HostAssignment[] = [];
   #stayingVms: readonly StayingVm[] = [];
   /**
    * The total duration of the migrations planned to each host. Different links work in parallel.
    */
-  readonly #queuesMs = new Map<number, number>();
+  readonly #queuedMsByHost = new Map<number, number>();
 
   constructor(checker: PlacementChecker, cluster: Cluster, goal: PlanGoal) {
     this.#checker = checker;
     this.#cluster = cluster;
     this.#goal = goal;
-    this.#demands = new Demands(cluster, goal.assumedBytesPerSec);
+    this.#demands = new DemandEstimator(cluster, goal.assumedBytesPerSec);
   }
 
   /** Places the largest VMs first, because small VMs can fill the gaps that remain. */
@@ -94,18 +96,18 @@ class Planner {
     });
     for (const vm of residentVms) if (!this.#hasMoved(vm)) this.#moveAway(vm);
     if (this.#stayingVms.length === 0) return;
-    const migratedVms = new Set(this.#choices.map(({ vm }) => vm));
+    const migratedVms = new Set(this.#assignments.map(({ vm }) => vm));
     this.#rewind();
     const movable = residentVms.filter(
       (vm) => migratedVms.has(vm) || this.#bestAssignment(vm) !== undefined,
     );
     if (movable.length > migratedVms.size)
-      this.#choices = searchRepacking(checker, movable) ?? this.#choices;
+      this.#assignments = searchRepacking(checker, movable) ?? this.#assignments;
   }
 
   /** Adopts the given migrations. For an evacuation, also explains why each remaining VM stays. */
-  adoptAssignments(choices: readonly HostAssignment[]): void {
-    this.#applyAssignments(choices);
+  adoptAssignments(assignments: readonly HostAssignment[]): void {
+    this.#applyAssignments(assignments);
     if (this.#goal.type !== 'evacuate') return;
     const from = this.#checker.host(this.#goal.subject);
     for (const vm of this.#vms())
@@ -118,19 +120,22 @@ class Planner {
     if (checker.violations(vm).length > 0) return this.#moveAway(vm);
     const best = this.#bestAssignment(vm);
     const staying = { vm, host: checker.evaluator.hostOf(vm) };
-    if (best !== undefined && costOf(checker, best) < costOf(checker, staying))
+    if (
+      best !== undefined &&
+      costAfterAssignment(checker, best) < costAfterAssignment(checker, staying)
+    )
       this.#applyAssignments([best]);
   }
 
   /** Brings those of the named VMs that run elsewhere back to `host`. */
   restore(host: number, names: readonly string[]): void {
     const checker = this.#checker;
-    const away = names
+    const vmsElsewhere = names
       .flatMap((name) => checker.vm(name) ?? [])
       .filter((vm) => this.#origin(vm) !== host);
     // The members of an affinity group may return one by one.
-    const targets = new Map(away.map((vm) => [vm, host]));
-    for (const vm of away) {
+    const targets = new Map(vmsElsewhere.map((vm) => [vm, host]));
+    for (const vm of vmsElsewhere) {
       const refusals = checker.refusals(vm, host, targets);
       if (refusals.length === 0) this.#applyAssignments([{ vm, host }]);
       else {
@@ -148,7 +153,7 @@ class Planner {
   rebalance(): void {
     const isMisplaced = (vm: number): boolean => this.#checker.violations(vm).length > 0;
     for (const vm of this.#vms()) if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#moveAway(vm);
-    this.#choices = [...this.#choices, ...balanceMemory(this.#checker, this.#cluster)];
+    this.#assignments = [...this.#assignments, ...balanceMemory(this.#checker, this.#cluster)];
     this.#stayingVms = this.#stayingVms.filter(({ vm }) => isMisplaced(this.#checker.vm(vm) ?? 0));
   }
 
@@ -158,17 +163,20 @@ class Planner {
    */
   finish(): PlannedSteps {
     this.#rewind();
-    const sign = this.#goal.withinMs === undefined ? -1 : 1;
-    const ranked = this.#choices
-      .map((choice) => {
-        const { weight } = this.#demands.demandOf(this.#routeOf(choice));
-        return { ...choice, weight, lengthMs: this.#durationMs(choice) };
+    const durationSortSign = this.#goal.withinMs === undefined ? -1 : 1;
+    const ranked = this.#assignments
+      .map((assignment) => {
+        const { weight } = this.#demands.demandOf(this.#routeOf(assignment));
+        return { ...assignment, weight, lengthMs: this.#durationMs(assignment) };
       })
-      .sort((a, b) => b.weight - a.weight || sign * (a.lengthMs - b.lengthMs));
-    const routes = (orderLegally(this.#checker, ranked) ?? this.#choices).map((choice) => {
-      return { ...this.#routeOf(choice), memoryBytes: this.#checker.facts(choice.vm).memoryBytes };
+      .sort((a, b) => b.weight - a.weight || durationSortSign * (a.lengthMs - b.lengthMs));
+    const routes = (orderLegally(this.#checker, ranked) ?? this.#assignments).map((assignment) => {
+      return {
+        ...this.#routeOf(assignment),
+        memoryBytes: this.#checker.facts(assignment.vm).memoryBytes,
+      };
     });
-    const estimates = timetable(routes, this.#cluster, this.#goal);
+    const estimates = estimateTimetable(routes, this.#cluster, this.#goal);
     return {
       steps: routes.map((route, at) => ({ ...route, estimate: estimates[at] })),
       stays: this.#stayingVms.filter(({ vm }) => !routes.some((route) => route.vm === vm)),
@@ -177,16 +185,18 @@ class Planner {
 
   #moveAway(vm: number): void {
     const best = this.#bestAssignment(vm);
-    const choices = best === undefined ? this.#assignAffinityGroup(vm) : [best];
-    if (choices !== null) return this.#applyAssignments(choices);
-    const silent = this.#cluster.unresponsiveHosts.map((host) => {
+    const assignments = best === undefined ? this.#assignAffinityGroup(vm) : [best];
+    if (assignments !== null) return this.#applyAssignments(assignments);
+    const unresponsiveRefusals = this.#cluster.unresponsiveHosts.map((host) => {
       return { host, rule: 'answer', reason: 'the host does not answer' } as const;
     });
-    const refused = this.#otherHosts(vm).flatMap((host) => this.#checker.refusals(vm, host));
+    const otherHostRefusals = this.#otherHosts(vm).flatMap((host) =>
+      this.#checker.refusals(vm, host),
+    );
     const refusals = [
       ...(this.#goal.type === 'evacuate' ? [] : this.#checker.violations(vm)),
-      ...refused,
-      ...silent,
+      ...otherHostRefusals,
+      ...unresponsiveRefusals,
     ];
     const { name } = this.#checker.facts(vm);
     this.#stayingVms = [
@@ -200,14 +210,14 @@ class Planner {
    * comes before cost.
    */
   #bestAssignment(vm: number): HostAssignment | undefined {
-    const isHurried = this.#goal.withinMs !== undefined;
+    const hasDeadline = this.#goal.withinMs !== undefined;
     return this.#otherHosts(vm)
       .filter((host) => this.#checker.evaluator.mayFit(vm, host))
       .map((host) => {
-        const endMs = (this.#queuesMs.get(host) ?? 0) + this.#durationMs({ vm, host });
-        return { vm, host, endMs, cost: costOf(this.#checker, { vm, host }) };
+        const endMs = (this.#queuedMsByHost.get(host) ?? 0) + this.#durationMs({ vm, host });
+        return { vm, host, endMs, cost: costAfterAssignment(this.#checker, { vm, host }) };
       })
-      .sort((a, b) => (isHurried ? 0 : a.cost - b.cost) || a.endMs - b.endMs || a.cost - b.cost)
+      .sort((a, b) => (hasDeadline ? 0 : a.cost - b.cost) || a.endMs - b.endMs || a.cost - b.cost)
       .find(
         ({ host }) =>
           this.#checker.refusals(vm, host).length === 0 && this.#satisfiesSpreadRule(vm, host),
@@ -219,9 +229,9 @@ class Planner {
     if (this.#goal.type === 'evacuate') return true;
     const { evaluator } = this.#checker;
     evaluator.move(vm, host);
-    const isNarrow = evaluator.affinityViolations(vm).some(({ type }) => type === 'spread');
+    const violatesSpread = evaluator.affinityViolations(vm).some(({ type }) => type === 'spread');
     evaluator.move(vm, this.#origin(vm));
-    return !isNarrow;
+    return !violatesSpread;
   }
 
   /** Migrates the VM's whole affinity group to one host, one VM after the other. */
@@ -233,34 +243,37 @@ class Planner {
     );
     if (group.size < 2) return null;
     for (const host of this.#otherHosts(vm)) {
-      const away = [...group].filter((member) => evaluator.hostOf(member) !== host);
-      if (away.some((member) => this.#hasMoved(member))) continue;
-      const choices = away.map((member) => ({ vm: member, host }));
-      const ordered = orderLegally(this.#checker, choices);
+      const vmsElsewhere = [...group].filter((member) => evaluator.hostOf(member) !== host);
+      if (vmsElsewhere.some((member) => this.#hasMoved(member))) continue;
+      const assignments = vmsElsewhere.map((member) => ({ vm: member, host }));
+      const ordered = orderLegally(this.#checker, assignments);
       if (ordered !== null) return ordered;
     }
     return null;
   }
 
-  #applyAssignments(choices: readonly HostAssignment[]): void {
-    for (const { vm, host } of choices) {
-      this.#queuesMs.set(host, (this.#queuesMs.get(host) ?? 0) + this.#durationMs({ vm, host }));
+  #applyAssignments(assignments: readonly HostAssignment[]): void {
+    for (const { vm, host } of assignments) {
+      this.#queuedMsByHost.set(
+        host,
+        (this.#queuedMsByHost.get(host) ?? 0) + this.#durationMs({ vm, host }),
+      );
       this.#checker.evaluator.move(vm, host);
     }
-    this.#choices = [...this.#choices, ...choices];
+    this.#assignments = [...this.#assignments, ...assignments];
   }
 
   #rewind(): void {
-    for (const { vm } of this.#choices) this.#checker.evaluator.move(vm, this.#origin(vm));
+    for (const { vm } of this.#assignments) this.#checker.evaluator.move(vm, this.#origin(vm));
   }
 
   /**
    * The estimated duration of a migration, for ranking destinations. An unmeasured link is assumed
    * to be as fast as the host's best link; otherwise no migration would ever use and measure it.
    */
-  #durationMs(choice: HostAssignment): number {
-    const demand = this.#demands.demandOf(this.#routeOf(choice));
-    const links = this.#cluster.hosts[this.#origin(choice.vm)]?.links ?? [];
+  #durationMs(assignment: HostAssignment): number {
+    const demand = this.#demands.demandOf(this.#routeOf(assignment));
+    const links = this.#cluster.hosts[this.#origin(assignment.vm)]?.links ?? [];
     const best = Math.max(0, ...links.map(({ bytesPerSec }) => bytesPerSec));
     const rate =
       demand.link === null ? best || NOMINAL_BYTES_PER_SEC : uncontendedBytesPerSec(demand);

@@ -4,12 +4,12 @@
  * reassignment instances.
  */
 
-export interface Problem {
+export interface PlacementModel {
   readonly resources: readonly Resource[];
   readonly hosts: readonly ProblemHost[];
   readonly vms: readonly ProblemVm[];
   readonly affinities: readonly AffinityConstraint[];
-  readonly balances: readonly Balance[];
+  readonly balances: readonly ResourceBalanceRule[];
   readonly migrationCosts: MigrationCosts;
 }
 
@@ -23,10 +23,10 @@ export interface Resource {
   readonly loadWeight: number;
 }
 
-/** A host's hard limit (`capacity`) and overload threshold (`safety`) for each resource. */
+/** A host's hard limit (`capacity`) and overload threshold (`overloadThresholds`) for each resource. */
 export interface ProblemHost {
   readonly capacity: readonly number[];
-  readonly safety: readonly number[];
+  readonly overloadThresholds: readonly number[];
 }
 
 export interface ProblemVm {
@@ -53,10 +53,10 @@ export type AffinityConstraint = {
   /** The zone of each host. Depending on the rule, a zone is a host, a rack or a site. */
   readonly zones: Int32Array;
 } & (
-  | { readonly type: 'apart'; readonly most: number }
+  | { readonly type: 'apart'; readonly membersPerZoneMax: number }
   | { readonly type: 'together' }
-  /** The members span at least `least` zones, or a zone each if there are fewer members. */
-  | { readonly type: 'spread'; readonly least: number }
+  /** The members span at least `zonesMin` zones, or a zone each if there are fewer members. */
+  | { readonly type: 'spread'; readonly zonesMin: number }
   /** Every zone that holds a VM of `members` must also hold a VM of `others`. */
   | { readonly type: 'near'; readonly others: readonly number[] }
 );
@@ -65,7 +65,7 @@ export type AffinityConstraint = {
  * Penalises an imbalance between two resources. A host should have `target` free units of `of` for
  * each free unit of `against`; each missing unit costs `weight`.
  */
-export interface Balance {
+export interface ResourceBalanceRule {
   readonly against: number;
   readonly of: number;
   readonly target: number;
@@ -80,5 +80,5 @@ export interface MigrationCosts {
    */
   readonly perService: number;
   /** An extra cost for each pair of source and destination host; null for none. */
-  readonly between: readonly (readonly number[])[] | null;
+  readonly byHostPair: readonly (readonly number[])[] | null;
 }

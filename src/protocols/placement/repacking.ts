@@ -6,27 +6,27 @@
 import { seededStream } from '../../util/seeded-stream.ts';
 import type { PlacementChecker } from './checker.ts';
 import { type HostAssignment, orderLegally } from './choices.ts';
-import { Evaluator } from './evaluator.ts';
-import { Search } from './search.ts';
+import { PlacementEvaluator } from './evaluator.ts';
+import { LocalSearch } from './search.ts';
 
 /**
- * The search runs at most `ROUNDS` times `STEPS` steps. That takes tens of milliseconds, and must
+ * The search runs at most `SEARCH_ROUNDS_MAX` times `SEARCH_STEPS_PER_ROUND` steps. That takes tens of milliseconds, and must
  * stay short because it blocks the agent's main thread.
  */
-const ROUNDS = 20;
-const STEPS = 2_000;
+const SEARCH_ROUNDS_MAX = 20;
+const SEARCH_STEPS_PER_ROUND = 2_000;
 
 /**
- * Returns legal migrations that take all VMs in `leaving` off their host, or null if none were
+ * Returns legal migrations that take all VMs in `leavingVms` off their host, or null if none were
  * found. No moves may have been applied to `checker` yet.
  */
 export function searchRepacking(
   checker: PlacementChecker,
-  leaving: readonly number[],
+  leavingVms: readonly number[],
 ): readonly HostAssignment[] | null {
   const { problem } = checker.evaluator;
   const vms = problem.vms.map((vm, at) => {
-    if (!leaving.includes(at)) return vm;
+    if (!leavingVms.includes(at)) return vm;
     const allowed = Uint8Array.from(problem.hosts, (_, host) =>
       host === vm.host || checker.isClosed(host) ? 0 : (vm.allowed?.[host] ?? 1),
     );
@@ -34,18 +34,18 @@ export function searchRepacking(
   });
   // Set all costs to zero. The search then only minimises rule violations, and moves freely among
   // placements with equally many.
-  const evaluator = new Evaluator({
+  const evaluator = new PlacementEvaluator({
     ...problem,
     vms,
     resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
-    migrationCosts: { perVm: 0, perService: 0, between: null },
+    migrationCosts: { perVm: 0, perService: 0, byHostPair: null },
   });
-  const search = new Search(evaluator, seededStream(1), leaving);
-  for (let round = 0; round < ROUNDS; round += 1) {
-    search.run(STEPS);
-    const choices = leaving.map((vm) => ({ vm, host: evaluator.hostOf(vm) }));
-    if (choices.some(({ vm, host }) => host === vms[vm]?.host)) continue;
-    const ordered = orderLegally(checker, choices);
+  const search = new LocalSearch(evaluator, seededStream(1), leavingVms);
+  for (let round = 0; round < SEARCH_ROUNDS_MAX; round += 1) {
+    search.run(SEARCH_STEPS_PER_ROUND);
+    const assignments = leavingVms.map((vm) => ({ vm, host: evaluator.hostOf(vm) }));
+    if (assignments.some(({ vm, host }) => host === vms[vm]?.host)) continue;
+    const ordered = orderLegally(checker, assignments);
     if (ordered !== null) return ordered;
   }
   return null;

@@ -3,11 +3,11 @@
  * hosts. Affinity rules are ignored, because running next to its replica is better for a VM than
  * being down.
  */
-import type { Evaluator } from './evaluator.ts';
+import type { PlacementEvaluator } from './evaluator.ts';
 
-export interface ReserveParameters {
+export interface FailoverReserveParameters {
   readonly protectedHosts: readonly number[];
-  readonly mayRestart: (vm: number, host: number) => boolean;
+  readonly mayRestartOn: (vm: number, host: number) => boolean;
 }
 
 /**
@@ -17,35 +17,43 @@ export interface ReserveParameters {
 const BACKTRACKS_MAX = 2_000;
 
 /** The protected hosts whose failure would leave a VM with no host to restart on. */
-export function uncoveredHosts(
-  evaluator: Evaluator,
-  parameters: ReserveParameters,
+export function hostsWithoutFailover(
+  evaluator: PlacementEvaluator,
+  parameters: FailoverReserveParameters,
 ): readonly number[] {
   const { hosts, vms } = evaluator.problem;
   const needsOf = (vm: number): readonly number[] => vms[vm]?.needs ?? [];
-  const residents = hosts.map((): number[] => []);
-  for (const vm of vms.keys()) residents[evaluator.hostOf(vm)]?.push(vm);
-  const free = hosts.map(({ capacity }, host) =>
+  const vmsByHost = hosts.map((): number[] => []);
+  for (const vm of vms.keys()) vmsByHost[evaluator.hostOf(vm)]?.push(vm);
+  const freeByHost = hosts.map(({ capacity }, host) =>
     capacity.map((amount, resource) => amount - evaluator.loads.load(host, resource)),
   );
   // With the emptiest hosts first, most VMs find their place at the first try.
-  const targets = [...hosts.keys()].sort((a, b) => (free[b]?.[0] ?? 0) - (free[a]?.[0] ?? 0));
-  return parameters.protectedHosts.filter((lost) => {
-    const displacedVms = residents[lost] ?? [];
+  const targets = [...hosts.keys()].sort(
+    (a, b) => (freeByHost[b]?.[0] ?? 0) - (freeByHost[a]?.[0] ?? 0),
+  );
+  return parameters.protectedHosts.filter((failedHost) => {
+    const displacedVms = vmsByHost[failedHost] ?? [];
     displacedVms.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
     let backtracks = 0;
     const fitFrom = (at: number): boolean => {
       const vm = displacedVms[at];
       if (vm === undefined) return true;
       return targets.some((host) => {
-        if (host === lost || backtracks > BACKTRACKS_MAX || !parameters.mayRestart(vm, host))
+        if (
+          host === failedHost ||
+          backtracks > BACKTRACKS_MAX ||
+          !parameters.mayRestartOn(vm, host)
+        )
           return false;
-        const freeCapacity = free[host] ?? [];
-        const rest = freeCapacity.map((amount, resource) => amount - (needsOf(vm)[resource] ?? 0));
-        if (rest.some((amount) => amount < 0)) return false;
-        free[host] = rest;
+        const freeCapacity = freeByHost[host] ?? [];
+        const remainingCapacity = freeCapacity.map(
+          (amount, resource) => amount - (needsOf(vm)[resource] ?? 0),
+        );
+        if (remainingCapacity.some((amount) => amount < 0)) return false;
+        freeByHost[host] = remainingCapacity;
         const fits = fitFrom(at + 1);
-        free[host] = freeCapacity;
+        freeByHost[host] = freeCapacity;
         if (!fits) backtracks += 1;
         return fits;
       });
@@ -59,16 +67,16 @@ export function uncoveredHosts(
  * shortage that another host already had does not forbid the migration.
  */
 export function hostUncoveredByMigration(
-  evaluator: Evaluator,
-  parameters: ReserveParameters,
+  evaluator: PlacementEvaluator,
+  parameters: FailoverReserveParameters,
   { vm, host }: { readonly vm: number; readonly host: number },
 ): number | undefined {
   if (parameters.protectedHosts.length === 0) return undefined;
   const from = evaluator.hostOf(vm);
   evaluator.move(vm, host);
-  const after = uncoveredHosts(evaluator, parameters);
+  const after = hostsWithoutFailover(evaluator, parameters);
   evaluator.move(vm, from);
   if (after.length === 0) return undefined;
-  const before = uncoveredHosts(evaluator, { ...parameters, protectedHosts: after });
-  return after.find((lost) => lost === host || !before.includes(lost));
+  const before = hostsWithoutFailover(evaluator, { ...parameters, protectedHosts: after });
+  return after.find((failedHost) => failedHost === host || !before.includes(failedHost));
 }

@@ -3,30 +3,30 @@
  * worse. It can be stopped at any time, and is deterministic for a given seed.
  */
 import type { SeededStream } from '../../util/seeded-stream.ts';
-import type { Evaluator } from './evaluator.ts';
+import type { PlacementEvaluator } from './evaluator.ts';
 
 /** Every third step is a swap, because only a swap can get a VM onto a full host. */
-const SWAP_EVERY = 3;
+const STEPS_PER_SWAP = 3;
 
-export class Search {
-  readonly #evaluator: Evaluator;
+export class LocalSearch {
+  readonly #evaluator: PlacementEvaluator;
   readonly #random: SeededStream;
-  readonly #movable: readonly number[];
+  readonly #movableVms: readonly number[];
   readonly #hostCount: number;
 
   /** `movable` are the VMs that the search may touch; default all. */
-  constructor(evaluator: Evaluator, random: SeededStream, movable?: readonly number[]) {
+  constructor(evaluator: PlacementEvaluator, random: SeededStream, movable?: readonly number[]) {
     const { vms, hosts } = evaluator.problem;
     this.#evaluator = evaluator;
     this.#random = random;
-    this.#movable = movable ?? [...vms.keys()];
+    this.#movableVms = movable ?? [...vms.keys()];
     this.#hostCount = hosts.length;
   }
 
   run(steps: number): void {
-    if (this.#movable.length === 0 || this.#hostCount < 2) return;
+    if (this.#movableVms.length === 0 || this.#hostCount < 2) return;
     for (let step = 0; step < steps; step += 1) {
-      if (step % SWAP_EVERY === 0) this.#swap();
+      if (step % STEPS_PER_SWAP === 0) this.#swap();
       else this.#shift();
     }
   }
@@ -58,12 +58,15 @@ export class Search {
   }
 
   #randomMovableVm(): number {
-    return this.#movable[this.#random.below(this.#movable.length)] as number;
+    return this.#movableVms[this.#random.below(this.#movableVms.length)] as number;
   }
 
   /** A placement that breaks fewer constraints is better at any cost. */
-  #isWorse(broken: number, cost: number): boolean {
-    const now = this.#evaluator;
-    return now.violationCount > broken || (now.violationCount === broken && now.cost > cost);
+  #isWorse(previousViolations: number, cost: number): boolean {
+    const evaluator = this.#evaluator;
+    return (
+      evaluator.violationCount > previousViolations ||
+      (evaluator.violationCount === previousViolations && evaluator.cost > cost)
+    );
   }
 }

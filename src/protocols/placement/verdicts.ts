@@ -1,7 +1,7 @@
 /** Evaluates, for each host, whether a VM may run there and at what cost. */
 import { type HostVerdict, NO_RULES } from '../../ports/placement.ts';
 import { PlacementChecker } from './checker.ts';
-import { costOf } from './choices.ts';
+import { costAfterAssignment } from './choices.ts';
 import { type Cluster, EMPTY_HOST, type VmFacts } from './cluster.ts';
 
 /**
@@ -26,7 +26,7 @@ export function rankHosts(
       isThere: isCurrentHost,
       refusals,
       loadShare,
-      cost: costOf(checker, { vm, host }),
+      cost: costAfterAssignment(checker, { vm, host }),
     };
   });
   const isRefused = ({ refusals }: HostVerdict): number => Math.min(1, refusals.length);
@@ -40,10 +40,16 @@ export function rankHosts(
  * the cluster.
  */
 export function rankHostsForStart(vm: VmFacts, cluster: Cluster): readonly HostVerdict[] {
-  const unpinned = { ...(cluster.rules.get(vm.name) ?? NO_RULES), isPinned: false };
-  const rules = new Map(cluster.rules).set(vm.name, unpinned);
-  const widened = { ...cluster, rules, hosts: [...cluster.hosts, { ...EMPTY_HOST, vms: [vm] }] };
-  const checker = new PlacementChecker(widened);
-  const last = checker.evaluator.problem.vms.length - 1;
-  return rankHosts(last, checker, widened).filter(({ isThere: isCurrentHost }) => !isCurrentHost);
+  const unpinnedRules = { ...(cluster.rules.get(vm.name) ?? NO_RULES), isPinned: false };
+  const rules = new Map(cluster.rules).set(vm.name, unpinnedRules);
+  const clusterWithVm = {
+    ...cluster,
+    rules,
+    hosts: [...cluster.hosts, { ...EMPTY_HOST, vms: [vm] }],
+  };
+  const checker = new PlacementChecker(clusterWithVm);
+  const newVmIndex = checker.evaluator.problem.vms.length - 1;
+  return rankHosts(newVmIndex, checker, clusterWithVm).filter(
+    ({ isThere: isCurrentHost }) => !isCurrentHost,
+  );
 }

@@ -7,13 +7,13 @@ import type { GuestDescription, MemoryPath } from '../../ports/hypervisor.ts';
 
 export type DataPathName = MemoryPath['dataPath'];
 
-export function launchMemory(path: DataPathName): GuestDescription['launch'] {
+export function dataPathLaunchField(path: DataPathName): GuestDescription['launch'] {
   return { memory: path };
 }
 
 /**
  * Returns how the source wants to send the VM's RAM, or null if it does not say (an older release).
  */
-export function readLaunchMemory({ memory }: GuestDescription['launch']): DataPathName | null {
+export function readOfferedDataPath({ memory }: GuestDescription['launch']): DataPathName | null {
   return memory === 'direct' || memory === 'stream' ? memory : null;
 }

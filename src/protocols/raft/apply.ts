@@ -4,14 +4,14 @@
  */
 import { assert } from '../../util/assert.ts';
 import { entryBytes } from './entry-size.ts';
-import { releaseReads } from './reads/read-release.ts';
-import { releasePinned } from './snapshots/pins.ts';
+import { answerAppliedReads } from './reads/read-release.ts';
+import { discardUnusedSnapshots } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
 import type { LogIndex } from './types.ts';
 
 export function handToStateMachine(state: ReplicaState): void {
   const { log, limits } = state;
-  if (state.partial?.phase === 'installing') return;
+  if (state.partialSnapshot?.phase === 'installing') return;
   for (;;) {
     const end = Math.min(state.commit, log.stableIndex, nextSnapshotIndex(state));
     const availableBytes = limits.applyingBytes - state.applyingBytes;
@@ -21,10 +21,14 @@ export function handToStateMachine(state: ReplicaState): void {
     for (const entry of entries) bytes += entryBytes(entry);
     state.dispatchedIndex += entries.length;
     state.applyingBytes += bytes;
-    state.applying.push({ index: state.dispatchedIndex, bytes });
+    state.applyingBatches.push({ index: state.dispatchedIndex, bytes });
     state.emit({ type: 'apply', entries });
-    const every = limits.snapshotEveryEntries;
-    if (every > 0 && state.dispatchedIndex % every === 0 && state.pendingSnapshotIndex === null) {
+    const snapshotInterval = limits.snapshotEveryEntries;
+    if (
+      snapshotInterval > 0 &&
+      state.dispatchedIndex % snapshotInterval === 0 &&
+      state.pendingSnapshotIndex === null
+    ) {
       state.pendingSnapshotIndex = state.dispatchedIndex;
       const term = log.termAt(state.dispatchedIndex);
       assert(term !== null, 'the entry passed to the state machine is in the log');
@@ -35,19 +39,19 @@ export function handToStateMachine(state: ReplicaState): void {
 }
 
 function nextSnapshotIndex(state: ReplicaState): LogIndex {
-  const every = state.limits.snapshotEveryEntries;
-  if (every === 0) return Number.POSITIVE_INFINITY;
-  return (Math.floor(state.dispatchedIndex / every) + 1) * every;
+  const snapshotInterval = state.limits.snapshotEveryEntries;
+  if (snapshotInterval === 0) return Number.POSITIVE_INFINITY;
+  return (Math.floor(state.dispatchedIndex / snapshotInterval) + 1) * snapshotInterval;
 }
 
 export function onApplied(state: ReplicaState, index: LogIndex): void {
   assert(index <= state.dispatchedIndex, 'only entries passed to the state machine are applied');
-  if (index <= state.applied) return;
-  state.applied = index;
-  while ((state.applying[0]?.index ?? Number.POSITIVE_INFINITY) <= index) {
-    state.applyingBytes -= state.applying.shift()?.bytes ?? 0;
+  if (index <= state.appliedIndex) return;
+  state.appliedIndex = index;
+  while ((state.applyingBatches[0]?.index ?? Number.POSITIVE_INFINITY) <= index) {
+    state.applyingBytes -= state.applyingBatches.shift()?.bytes ?? 0;
   }
-  releasePinned(state);
-  releaseReads(state);
+  discardUnusedSnapshots(state);
+  answerAppliedReads(state);
   handToStateMachine(state);
 }

@@ -16,7 +16,7 @@ import type { Restored, Term } from './types.ts';
  * The furthest position that the log may have reached, given that the readable part ends at `last`.
  * Null if no entry can be missing.
  */
-export function lostEndOf(
+export function lostTailEndOf(
   { damagedIndex, damagedTerm }: Restored,
   term: Term,
   last: LogPosition,
@@ -27,13 +27,13 @@ export function lostEndOf(
 }
 
 /** Whether a log that ends at `last` covers every entry that our corrupt tail may have held. */
-export function reachesLostEnd({ lostEnd }: ReplicaState, last: LogPosition): boolean {
-  return lostEnd === null || isAtOrBeyond(last, lostEnd);
+export function coversLostTail({ lostTailEnd }: ReplicaState, last: LogPosition): boolean {
+  return lostTailEnd === null || isAtOrBeyond(last, lostTailEnd);
 }
 
 /** Called when our log matches the leader's up to `position`, which may repair the lost tail. */
 export function repairLostTail(state: ReplicaState, position: LogPosition): void {
-  if (reachesLostEnd(state, position)) state.lostEnd = null;
+  if (coversLostTail(state, position)) state.lostTailEnd = null;
 }
 
 export function isAtOrBeyond(last: LogPosition, lost: LogPosition): boolean {

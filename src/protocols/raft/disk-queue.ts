@@ -8,21 +8,21 @@ import { assert } from '../../util/assert.ts';
 import type { Effect, Entry, LogIndex, Persist, ReplicaId, Snapshot, Term } from './types.ts';
 
 /** What a completed write means for the replica. */
-export interface CompletedWrite {
+export interface IssuedWrite {
   readonly token: number;
-  readonly sinceUs: number;
+  readonly issuedAtUs: number;
   /**
    * The highest log index that this write makes durable. It is lowered if the log is truncated
    * while the write is pending.
    */
   lastIndex: LogIndex;
-  readonly installs: Snapshot | null;
+  readonly installedSnapshot: Snapshot | null;
   /** The snapshot that is complete after this chunk is written, or null. */
-  readonly completes: Snapshot | null;
+  readonly completedSnapshot: Snapshot | null;
 }
 
 /** The replica state that a write reads its content from. */
-export interface DiskSource {
+export interface PersistableState {
   readonly nowUs: number;
   readonly term: Term;
   readonly vote: ReplicaId | null;
@@ -36,15 +36,15 @@ export interface DiskSource {
 export class DiskQueue {
   #issuedToken = 0;
   #durableToken = 0;
-  #termToken = 0;
+  #termWriteToken = 0;
   #isTermDirty = false;
-  #dirtyFrom: LogIndex | null = null;
-  #installing: Snapshot | null = null;
-  readonly #writes: CompletedWrite[] = [];
-  readonly #chunks: Effect[] = [];
+  #firstDirtyIndex: LogIndex | null = null;
+  #snapshotToInstall: Snapshot | null = null;
+  readonly #pendingWrites: IssuedWrite[] = [];
+  readonly #pendingChunkEffects: Effect[] = [];
 
   get oldestSinceUs(): number | null {
-    return this.#writes[0]?.sinceUs ?? null;
+    return this.#pendingWrites[0]?.issuedAtUs ?? null;
   }
 
   markTermDirty(): void {
@@ -52,18 +52,19 @@ export class DiskQueue {
   }
 
   onAppended(fromIndex: LogIndex): void {
-    this.#dirtyFrom = Math.min(this.#dirtyFrom ?? fromIndex, fromIndex);
+    this.#firstDirtyIndex = Math.min(this.#firstDirtyIndex ?? fromIndex, fromIndex);
   }
 
   onTruncated(index: LogIndex): void {
-    for (const write of this.#writes) write.lastIndex = Math.min(write.lastIndex, index - 1);
-    if (this.#dirtyFrom !== null) this.#dirtyFrom = Math.min(this.#dirtyFrom, index);
+    for (const write of this.#pendingWrites) write.lastIndex = Math.min(write.lastIndex, index - 1);
+    if (this.#firstDirtyIndex !== null)
+      this.#firstDirtyIndex = Math.min(this.#firstDirtyIndex, index);
   }
 
   install(snapshot: Snapshot): void {
-    for (const write of this.#writes) write.lastIndex = 0;
-    this.#dirtyFrom = null;
-    this.#installing = snapshot;
+    for (const write of this.#pendingWrites) write.lastIndex = 0;
+    this.#firstDirtyIndex = null;
+    this.#snapshotToInstall = snapshot;
   }
 
   writeChunk(
@@ -75,72 +76,72 @@ export class DiskQueue {
   ): void {
     this.#issuedToken += 1;
     const token = this.#issuedToken;
-    this.#writes.push({
+    this.#pendingWrites.push({
       token,
-      sinceUs: nowUs,
+      issuedAtUs: nowUs,
       lastIndex: 0,
-      installs: null,
-      completes: completes ? snapshot : null,
+      installedSnapshot: null,
+      completedSnapshot: completes ? snapshot : null,
     });
-    this.#chunks.push({ type: 'persistSnapshotChunk', token, snapshot, offset, data });
+    this.#pendingChunkEffects.push({ type: 'persistSnapshotChunk', token, snapshot, offset, data });
   }
 
   /** Whether this step has anything to write. */
   get hasPendingWrites(): boolean {
-    return this.#needsPersist || this.#chunks.length > 0;
+    return this.#needsPersist || this.#pendingChunkEffects.length > 0;
   }
 
   get #needsPersist(): boolean {
-    return this.#isTermDirty || this.#dirtyFrom !== null || this.#installing !== null;
+    return this.#isTermDirty || this.#firstDirtyIndex !== null || this.#snapshotToInstall !== null;
   }
 
   /** Emits this step's disk effects: at most one `persist`, which comes last. */
-  flush(source: DiskSource, effects: Effect[]): void {
-    for (const chunk of this.#chunks) effects.push(chunk);
-    this.#chunks.length = 0;
+  flush(source: PersistableState, effects: Effect[]): void {
+    for (const chunk of this.#pendingChunkEffects) effects.push(chunk);
+    this.#pendingChunkEffects.length = 0;
     if (!this.#needsPersist) return;
-    const from = this.#dirtyFrom;
+    const from = this.#firstDirtyIndex;
     this.#issuedToken += 1;
     const token = this.#issuedToken;
-    if (this.#isTermDirty) this.#termToken = token;
+    if (this.#isTermDirty) this.#termWriteToken = token;
     const { log } = source;
-    const lastIndex = from === null ? (this.#installing?.index ?? 0) : log.lastIndex;
-    this.#writes.push({
+    const lastIndex = from === null ? (this.#snapshotToInstall?.index ?? 0) : log.lastIndex;
+    this.#pendingWrites.push({
       token,
-      sinceUs: source.nowUs,
+      issuedAtUs: source.nowUs,
       lastIndex,
-      installs: this.#installing,
-      completes: null,
+      installedSnapshot: this.#snapshotToInstall,
+      completedSnapshot: null,
     });
     const persist: Persist = {
       type: 'persist',
       token,
       hardState: { term: source.term, vote: source.vote, commit: source.commit },
       entries: from === null ? [] : log.slice(from, log.lastIndex, Number.POSITIVE_INFINITY),
-      snapshot: this.#installing,
+      snapshot: this.#snapshotToInstall,
     };
     this.#isTermDirty = false;
-    this.#dirtyFrom = null;
-    this.#installing = null;
+    this.#firstDirtyIndex = null;
+    this.#snapshotToInstall = null;
     effects.push(persist);
   }
 
   tokenFor(durability: 'none' | 'term' | 'all'): number | null {
     if (durability === 'none') return null;
-    const token = durability === 'term' ? this.#termToken : this.#issuedToken;
+    const token = durability === 'term' ? this.#termWriteToken : this.#issuedToken;
     return token > this.#durableToken ? token : null;
   }
 
   get isTermDurable(): boolean {
-    return !this.#isTermDirty && this.#termToken <= this.#durableToken;
+    return !this.#isTermDirty && this.#termWriteToken <= this.#durableToken;
   }
 
   /** Removes and returns the writes up to `token`, oldest first. */
-  takeCompleted(token: number): readonly CompletedWrite[] {
+  takeCompleted(token: number): readonly IssuedWrite[] {
     assert(token <= this.#issuedToken, 'only an issued write becomes durable');
     this.#durableToken = Math.max(this.#durableToken, token);
     let count = 0;
-    while ((this.#writes[count]?.token ?? Number.POSITIVE_INFINITY) <= token) count += 1;
-    return this.#writes.splice(0, count);
+    while ((this.#pendingWrites[count]?.token ?? Number.POSITIVE_INFINITY) <= token) count += 1;
+    return this.#pendingWrites.splice(0, count);
   }
 }

@@ -7,10 +7,12 @@ import type { ReplicaState } from './state.ts';
 
 export function onDurable(state: ReplicaState, token: number): void {
   const { log } = state;
-  for (const { lastIndex, installs, completes } of state.disk.takeCompleted(token)) {
+  for (const { lastIndex, installedSnapshot, completedSnapshot } of state.disk.takeCompleted(
+    token,
+  )) {
     log.stableIndex = Math.max(log.stableIndex, lastIndex);
-    if (installs !== null) onSnapshotInstalled(state, installs);
-    if (completes !== null) onSnapshotWritten(state, completes);
+    if (installedSnapshot !== null) onSnapshotInstalled(state, installedSnapshot);
+    if (completedSnapshot !== null) onSnapshotWritten(state, completedSnapshot);
   }
   countOwnVote(state);
   advanceCommit(state);

@@ -7,17 +7,17 @@
  */
 import { isVoter } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
-import { reachesLostEnd } from './damage.ts';
+import { coversLostTail } from './damage.ts';
 import { dropForwardedReads } from './reads/read-drop.ts';
 import { expireForwardedReads } from './reads/read-index.ts';
-import { armHeartbeat, beginRound, quorumContactUs } from './replication/heartbeat.ts';
-import { appendOwn, trackMembers } from './replication/leader-log.ts';
-import { replicate } from './replication/replication.ts';
+import { armHeartbeat, beginHeartbeatRound, quorumContactUs } from './replication/heartbeat.ts';
+import { appendAsLeader, syncPeersWithConfiguration } from './replication/leader-log.ts';
+import { replicateToAll } from './replication/replication.ts';
 import { becomeFollower } from './role.ts';
 import type { ReplicaState } from './state.ts';
 import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './types.ts';
 
-const REASONS = {
+const CAMPAIGN_REASONS = {
   transfer: 'the leader is transferring leadership',
   majority: 'a quorum granted the pre-vote',
   unanimous: 'all voters granted the pre-vote, despite a corrupt log tail',
@@ -33,15 +33,15 @@ export function onElectionTimer(state: ReplicaState): void {
 }
 
 function mayStartElection(state: ReplicaState): boolean {
-  const isInstalling = state.partial?.phase === 'installing';
-  return isEligible(state) && !state.voteDamaged && !isInstalling && !state.isDiskStalled;
+  const isInstalling = state.partialSnapshot?.phase === 'installing';
+  return isEligibleCandidate(state) && !state.voteDamaged && !isInstalling && !state.isDiskStalled;
 }
 
 /**
  * A replica that the latest configuration removes may still campaign until that configuration is
  * committed, because it may have the only log that can win (Raft thesis, figure 4.6).
  */
-function isEligible({ configurations, commit, id }: ReplicaState): boolean {
+function isEligibleCandidate({ configurations, commit, id }: ReplicaState): boolean {
   if (isVoter(configurations.current, id)) return true;
   const { currentIndex } = configurations;
   return currentIndex > commit && isVoter(configurations.at(currentIndex - 1), id);
@@ -53,13 +53,13 @@ export function startPreVote(state: ReplicaState): void {
   if (state.role === 'leader' || !mayStartElection(state) || believesLeaderAlive(state)) return;
   becomeCandidate(state, 'preCandidate', 'the election timeout expired');
   state.votes.set(state.id, true);
-  state.damagedGrants.clear();
+  state.damagedPreVoters.clear();
   const term = state.term + 1;
   const { lastIndex, lastTerm } = state.log;
   for (const to of otherVoters(state)) {
     state.send({ type: 'preVoteRequest', from: state.id, to, term, lastIndex, lastTerm }, 'none');
   }
-  tally(state);
+  tallyVotes(state);
 }
 
 export function startElection(
@@ -68,9 +68,9 @@ export function startElection(
 ): void {
   if (state.role === 'leader' || !mayStartElection(state)) return;
   const unanimous = why === 'unanimous';
-  if (state.lostEnd !== null && !unanimous) return;
+  if (state.lostTailEnd !== null && !unanimous) return;
   state.setTerm(state.term + 1, state.id);
-  becomeCandidate(state, 'candidate', REASONS[why]);
+  becomeCandidate(state, 'candidate', CAMPAIGN_REASONS[why]);
   state.isUnanimousCampaign = unanimous;
   const transfer = why === 'transfer';
   const { term } = state;
@@ -105,10 +105,10 @@ function otherVoters(state: ReplicaState): readonly number[] {
 export function countOwnVote(state: ReplicaState): void {
   if (state.role !== 'candidate' || !state.disk.isTermDurable || state.votes.has(state.id)) return;
   state.votes.set(state.id, true);
-  tally(state);
+  tallyVotes(state);
 }
 
-function tally(state: ReplicaState): void {
+function tallyVotes(state: ReplicaState): void {
   const result = state.role === 'preCandidate' ? preVoteResult(state) : electionResult(state);
   if (result === 'lost') becomeFollower(state, state.term, null, 'the election was lost');
   if (result === 'lost' || result === 'pending') return;
@@ -122,10 +122,10 @@ function tally(state: ReplicaState): void {
  * the candidate itself lost the end of its log.
  */
 function preVoteResult(state: ReplicaState): VoteResult | 'unanimous' {
-  const { configuration, votes, damagedGrants, lostEnd } = state;
-  if (lostEnd === null) {
-    const whole = [...votes].filter(([id]) => !damagedGrants.has(id));
-    const result = voteResult(configuration, new Map(whole));
+  const { configuration, votes, damagedPreVoters, lostTailEnd } = state;
+  if (lostTailEnd === null) {
+    const intactVotes = [...votes].filter(([id]) => !damagedPreVoters.has(id));
+    const result = voteResult(configuration, new Map(intactVotes));
     if (result !== 'pending') return result;
   }
   if (isUnanimous(state)) return 'unanimous';
@@ -153,9 +153,9 @@ function becomeLeader(state: ReplicaState): void {
   state.uncommittedBytes = 0;
   state.reads.newTerm();
   state.changeRole('leader', state.id, 'elected');
-  if (state.transfer !== null) {
-    const { to } = state.transfer;
-    state.transfer = null;
+  if (state.leadershipTransfer !== null) {
+    const { to } = state.leadershipTransfer;
+    state.leadershipTransfer = null;
     state.emit({
       type: 'transferEnded',
       to,
@@ -163,14 +163,14 @@ function becomeLeader(state: ReplicaState): void {
       reason: `${state.id} was elected leader again`,
     });
   }
-  trackMembers(state);
+  syncPeersWithConfiguration(state);
   for (const peer of state.peers.values()) peer.probeFrom(state.log.lastIndex + 1);
   // This replica is now the leader, so its log is authoritative. Entries that it lost to corruption
   // no longer matter.
-  state.lostEnd = null;
-  appendOwn(state, { kind: 'noop' });
-  replicate(state);
-  beginRound(state);
+  state.lostTailEnd = null;
+  appendAsLeader(state, { kind: 'noop' });
+  replicateToAll(state);
+  beginHeartbeatRound(state);
   armHeartbeat(state);
 }
 
@@ -178,7 +178,8 @@ function becomeLeader(state: ReplicaState): void {
 
 /** Leader stickiness: true while we believe that a leader is alive, so candidates are rejected. */
 export function believesLeaderAlive(state: ReplicaState): boolean {
-  const lastContactUs = state.role === 'leader' ? quorumContactUs(state) : state.lastContactUs;
+  const lastContactUs =
+    state.role === 'leader' ? quorumContactUs(state) : state.lastLeaderContactUs;
   return state.nowUs - lastContactUs < state.timing.electionUs;
 }
 
@@ -197,7 +198,7 @@ export function onPreVoteRequest(state: ReplicaState, message: PreVoteRequest): 
     !believesLeaderAlive(state) &&
     isCandidateUpToDate(state, lastIndex, lastTerm);
   const term = granted ? message.term : state.term;
-  const damaged = granted && !reachesLostEnd(state, { index: lastIndex, term: lastTerm });
+  const damaged = granted && !coversLostTail(state, { index: lastIndex, term: lastTerm });
   state.send(
     { type: 'preVoteReply', from: state.id, to, term, granted, damaged },
     granted ? 'none' : 'term',
@@ -208,8 +209,8 @@ export function onPreVoteReply(state: ReplicaState, message: PreVoteReply): void
   if (state.role !== 'preCandidate') return;
   if (message.granted && message.term !== state.term + 1) return;
   state.votes.set(message.from, message.granted);
-  if (message.granted && message.damaged) state.damagedGrants.add(message.from);
-  tally(state);
+  if (message.granted && message.damaged) state.damagedPreVoters.add(message.from);
+  tallyVotes(state);
 }
 
 /**
@@ -220,10 +221,12 @@ export function onPreVoteReply(state: ReplicaState, message: PreVoteReply): void
 export function onVoteRequest(state: ReplicaState, message: VoteRequest): void {
   const { from: to, lastIndex, lastTerm, transfer, unanimous } = message;
   const { term } = state;
-  const isPromised = state.leader !== null || (!transfer && believesLeaderAlive(state));
-  const isFree = state.vote === to || (state.vote === null && !isPromised);
-  const isWhole = unanimous || reachesLostEnd(state, { index: lastIndex, term: lastTerm });
-  const granted = isFree && isWhole && isCandidateUpToDate(state, lastIndex, lastTerm);
+  const isLoyalToLeader = state.leader !== null || (!transfer && believesLeaderAlive(state));
+  const isVoteAvailable = state.vote === to || (state.vote === null && !isLoyalToLeader);
+  const isLostTailCovered =
+    unanimous || coversLostTail(state, { index: lastIndex, term: lastTerm });
+  const granted =
+    isVoteAvailable && isLostTailCovered && isCandidateUpToDate(state, lastIndex, lastTerm);
   if (granted) {
     if (state.vote === null) state.setTerm(term, to);
     state.drawElectionTimeout();
@@ -234,5 +237,5 @@ export function onVoteRequest(state: ReplicaState, message: VoteRequest): void {
 export function onVoteReply(state: ReplicaState, message: VoteReply): void {
   if (state.role !== 'candidate') return;
   state.votes.set(message.from, message.granted);
-  tally(state);
+  tallyVotes(state);
 }

@@ -3,7 +3,7 @@ import type { Entry } from './types.ts';
 
 /** Roughly the index, term, kind and framing. Makes empty commands count against the limits. */
 const ENTRY_OVERHEAD_BYTES = 24;
-const MEMBER_BYTES = 8;
+const BYTES_PER_MEMBER_ID = 8;
 
 export function entryBytes(entry: Entry): number {
   switch (entry.kind) {
@@ -14,7 +14,7 @@ export function entryBytes(entry: Entry): number {
     case 'configuration': {
       const { voters, votersOutgoing, learners, learnersNext } = entry.configuration;
       const members = voters.size + votersOutgoing.size + learners.size + learnersNext.size;
-      return ENTRY_OVERHEAD_BYTES + members * MEMBER_BYTES;
+      return ENTRY_OVERHEAD_BYTES + members * BYTES_PER_MEMBER_ID;
     }
   }
 }

@@ -4,15 +4,15 @@ import type { Configuration, ReplicaId, Restored } from './types.ts';
 
 /** The state of an initial voter. All initial voters start with the same configuration. */
 export function founder(voters: Iterable<ReplicaId>): Restored {
-  return fresh(votersOnly(voters));
+  return emptyRestoredState(votersOnly(voters));
 }
 
 /** A joining replica knows no member, and waits to be contacted by a leader. */
 export function joiner(): Restored {
-  return fresh(EMPTY_CONFIGURATION);
+  return emptyRestoredState(EMPTY_CONFIGURATION);
 }
 
-function fresh(configuration: Configuration): Restored {
+function emptyRestoredState(configuration: Configuration): Restored {
   return {
     hardState: { term: 0, vote: null, commit: 0 },
     snapshot: { index: 0, term: 0, configuration, sizeBytes: 0, digest: '' },

@@ -60,10 +60,10 @@ export const DEFAULT_TIMING: RaftTiming = {
 export function checkedLimits(overrides: Partial<RaftLimits> | undefined): RaftLimits {
   const limits = { ...DEFAULT_LIMITS, ...overrides };
   for (const [name, value] of Object.entries(limits)) {
-    const least = name === 'snapshotEveryEntries' || name === 'keptTailEntries' ? 0 : 1;
+    const minimum = name === 'snapshotEveryEntries' || name === 'keptTailEntries' ? 0 : 1;
     assert(
-      Number.isSafeInteger(value) && value >= least,
-      `${name} is an integer of at least ${least}`,
+      Number.isSafeInteger(value) && value >= minimum,
+      `${name} is an integer of at least ${minimum}`,
     );
   }
   return limits;

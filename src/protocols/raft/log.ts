@@ -15,40 +15,40 @@ export interface LogPosition {
 }
 
 export class RaftLog {
-  #base: LogPosition;
+  #lastCompacted: LogPosition;
   #entries: Entry[] = [];
-  #bytes = 0;
+  #totalEntryBytes = 0;
   /** The log is durable up to this index. Never above `lastIndex`. */
   stableIndex: LogIndex;
 
   constructor(base: LogPosition, entries: readonly Entry[]) {
-    this.#base = base;
+    this.#lastCompacted = base;
     this.stableIndex = base.index;
     this.append(entries);
     this.stableIndex = this.lastIndex;
   }
 
   get firstIndex(): LogIndex {
-    return this.#base.index + 1;
+    return this.#lastCompacted.index + 1;
   }
   get lastIndex(): LogIndex {
-    return this.#base.index + this.#entries.length;
+    return this.#lastCompacted.index + this.#entries.length;
   }
   get lastTerm(): Term {
-    return this.#entries.at(-1)?.term ?? this.#base.term;
+    return this.#entries.at(-1)?.term ?? this.#lastCompacted.term;
   }
   get bytes(): number {
-    return this.#bytes;
+    return this.#totalEntryBytes;
   }
 
   /** Null if the entry has been compacted or does not exist yet. */
   termAt(index: LogIndex): Term | null {
-    if (index === this.#base.index) return this.#base.term;
-    return this.#entries[index - this.#base.index - 1]?.term ?? null;
+    if (index === this.#lastCompacted.index) return this.#lastCompacted.term;
+    return this.#entries[index - this.#lastCompacted.index - 1]?.term ?? null;
   }
 
   at(index: LogIndex): Entry {
-    const entry = this.#entries[index - this.#base.index - 1];
+    const entry = this.#entries[index - this.#lastCompacted.index - 1];
     assert(entry !== undefined, 'the entry is in the log');
     return entry;
   }
@@ -68,7 +68,7 @@ export class RaftLog {
       assert(entry.index === this.lastIndex + 1, 'entries are contiguous');
       assert(entry.term >= this.lastTerm, 'terms never go down');
       this.#entries.push(entry);
-      this.#bytes += entryBytes(entry);
+      this.#totalEntryBytes += entryBytes(entry);
     }
   }
 
@@ -76,7 +76,7 @@ export class RaftLog {
   truncate(index: LogIndex): void {
     assert(index >= this.firstIndex && index <= this.lastIndex, `${index} can be truncated`);
     for (const dropped of this.#entries.splice(index - this.firstIndex)) {
-      this.#bytes -= entryBytes(dropped);
+      this.#totalEntryBytes -= entryBytes(dropped);
     }
     this.stableIndex = Math.min(this.stableIndex, index - 1);
   }
@@ -84,24 +84,24 @@ export class RaftLog {
   compact(throughIndex: LogIndex): void {
     const term = this.termAt(throughIndex);
     assert(term !== null && throughIndex <= this.stableIndex, `${throughIndex} is stable`);
-    for (const dropped of this.#entries.splice(0, throughIndex - this.#base.index)) {
-      this.#bytes -= entryBytes(dropped);
+    for (const dropped of this.#entries.splice(0, throughIndex - this.#lastCompacted.index)) {
+      this.#totalEntryBytes -= entryBytes(dropped);
     }
-    this.#base = { index: throughIndex, term };
+    this.#lastCompacted = { index: throughIndex, term };
   }
 
   /** Replaces the whole log with a snapshot, which is not durable yet. */
   reset(base: LogPosition): void {
-    this.#base = base;
+    this.#lastCompacted = base;
     this.#entries = [];
-    this.#bytes = 0;
+    this.#totalEntryBytes = 0;
     this.stableIndex = 0;
   }
 
   /** Entries `from..to`, limited to `bytesMax`. Returns at least one, to guarantee progress. */
   slice(from: LogIndex, to: LogIndex, bytesMax: number): readonly Entry[] {
     const start = from - this.firstIndex;
-    const end = Math.min(to, this.lastIndex) - this.#base.index;
+    const end = Math.min(to, this.lastIndex) - this.#lastCompacted.index;
     assert(start >= 0, 'the entries are not compacted');
     let bytes = 0;
     let stop = start;
@@ -121,7 +121,7 @@ export class RaftLog {
    */
   lastPossibleMatch(index: LogIndex, term: Term): LogPosition {
     let at = Math.min(index, this.lastIndex);
-    for (; at >= this.#base.index; at -= 1) {
+    for (; at >= this.#lastCompacted.index; at -= 1) {
       const localTerm = this.termAt(at);
       assert(localTerm !== null, 'the log has no gap');
       if (localTerm <= term) return { index: at, term: localTerm };

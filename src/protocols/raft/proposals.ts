@@ -1,8 +1,8 @@
 /** Proposals: entries that a host asks its leader to append. */
 import { changeConfiguration } from './configuration/change.ts';
 import { entryBytes } from './entry-size.ts';
-import { appendOwn } from './replication/leader-log.ts';
-import { replicate } from './replication/replication.ts';
+import { appendAsLeader } from './replication/leader-log.ts';
+import { replicateToAll } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
 import type { Command, Entry, Input, RejectionCode } from './types.ts';
 
@@ -13,15 +13,15 @@ import type { Command, Entry, Input, RejectionCode } from './types.ts';
 export function propose(state: ReplicaState, commands: readonly Command[]): void {
   for (const { requestId, data } of commands) {
     const code = refusal(state, data);
-    if (code !== null) reject(state, requestId, code);
-    else accept(state, requestId, appendOwn(state, { kind: 'command', data }));
+    if (code !== null) rejectProposal(state, requestId, code);
+    else reportProposed(state, requestId, appendAsLeader(state, { kind: 'command', data }));
   }
-  if (state.role === 'leader') replicate(state);
+  if (state.role === 'leader') replicateToAll(state);
 }
 
 function refusal(state: ReplicaState, data: Uint8Array): RejectionCode | null {
   if (state.role !== 'leader') return 'notLeader';
-  if (state.transfer !== null) return 'transferring';
+  if (state.leadershipTransfer !== null) return 'transferring';
   const { messageBytes, uncommittedBytes } = state.limits;
   const bytes = entryBytes({ kind: 'command', index: 0, term: 0, data });
   if (bytes > messageBytes) return 'tooLarge';
@@ -40,22 +40,22 @@ export function proposeConfiguration(
   input: Extract<Input, { readonly type: 'changeConfiguration' }>,
 ): void {
   const { requestId, mode, changes, autoLeave } = input;
-  const refuse = (code: RejectionCode): void => reject(state, requestId, code);
+  const refuse = (code: RejectionCode): void => rejectProposal(state, requestId, code);
   if (state.role !== 'leader') return refuse('notLeader');
-  if (state.transfer !== null) return refuse('transferring');
+  if (state.leadershipTransfer !== null) return refuse('transferring');
   if (!state.hasCommittedInTerm) return refuse('noCommitInTerm');
   if (state.configurations.currentIndex > state.commit) return refuse('changePending');
-  const changed = changeConfiguration(state.configuration, mode, changes, { autoLeave });
-  if (!changed.ok) return refuse(changed.code);
-  const { configuration } = changed;
-  accept(state, requestId, appendOwn(state, { kind: 'configuration', configuration }));
-  replicate(state);
+  const changeResult = changeConfiguration(state.configuration, mode, changes, { autoLeave });
+  if (!changeResult.ok) return refuse(changeResult.code);
+  const { configuration } = changeResult;
+  reportProposed(state, requestId, appendAsLeader(state, { kind: 'configuration', configuration }));
+  replicateToAll(state);
 }
 
-function accept(state: ReplicaState, requestId: number, { index, term }: Entry): void {
+function reportProposed(state: ReplicaState, requestId: number, { index, term }: Entry): void {
   state.emit({ type: 'proposed', requestId, index, term });
 }
 
-function reject(state: ReplicaState, requestId: number, code: RejectionCode): void {
+function rejectProposal(state: ReplicaState, requestId: number, code: RejectionCode): void {
   state.emit({ type: 'proposalRejected', requestId, code, leader: state.leader });
 }

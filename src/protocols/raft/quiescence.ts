@@ -10,30 +10,31 @@
  * the time for which a voter rejects candidates.
  */
 import { quorumValue } from './configuration/quorum.ts';
-import type { Progress } from './replication/progress.ts';
+import type { FollowerProgress } from './replication/progress.ts';
 import type { ReplicaState } from './state.ts';
 import type { Heartbeat, HeartbeatReply, Input, Message } from './types.ts';
 
 /** A leader is idle after this many election timeouts without work. */
-const IDLE_AFTER_ELECTIONS = 2;
+const IDLE_AFTER_ELECTION_TIMEOUTS = 2;
 /** Rounds are numbered from 1, so a reply to this one confirms nothing. It only ends a rest. */
-const NO_ROUND = 0;
+const WAKE_ONLY_ROUND = 0;
 
 /** Called before each input is handled. */
 export function wakeIfNeeded(state: ReplicaState, input: Input): void {
   if (state.timing.restUs === undefined || input.type === 'timer') return;
   if (input.type === 'read' && input.guarantee.kind === 'stale') return;
   if (state.role === 'leader') {
-    if (input.type !== 'message' || !isRoutine(state, input.message)) wakeLeader(state);
-  } else if (state.lastContactUs > state.nowUs && needsLeader(state, input)) {
+    if (input.type !== 'message' || !isRoutineHeartbeatReply(state, input.message))
+      wakeLeader(state);
+  } else if (state.lastLeaderContactUs > state.nowUs && needsLeader(state, input)) {
     wakeFollower(state, input.type !== 'message');
   }
 }
 
 // Leader -----------------------------------------------------------------------------------------
 
-function isRoutine(state: ReplicaState, message: Message): boolean {
-  if (message.type !== 'heartbeatReply' || message.round === NO_ROUND) return false;
+function isRoutineHeartbeatReply(state: ReplicaState, message: Message): boolean {
+  if (message.type !== 'heartbeatReply' || message.round === WAKE_ONLY_ROUND) return false;
   return state.quiescenceEndUs === null || message.isResting === true;
 }
 
@@ -58,34 +59,40 @@ export function endQuiescence(state: ReplicaState): void {
 /** The rest to announce in a round that begins now, if any. */
 export function quiescenceToAnnounce(state: ReplicaState): Pick<Heartbeat, 'restUs'> {
   const { restUs } = state.timing;
-  return restUs !== undefined && isIdle(state) ? { restUs } : {};
+  return restUs !== undefined && isLeaderIdle(state) ? { restUs } : {};
 }
 
-function isIdle(state: ReplicaState): boolean {
+function isLeaderIdle(state: ReplicaState): boolean {
   const { lastIndex, stableIndex } = state.log;
-  if (state.nowUs - state.lastActivityUs < IDLE_AFTER_ELECTIONS * state.timing.electionUs)
+  if (state.nowUs - state.lastActivityUs < IDLE_AFTER_ELECTION_TIMEOUTS * state.timing.electionUs)
     return false;
-  if (state.transfer !== null || state.reads.count > 0) return false;
+  if (state.leadershipTransfer !== null || state.reads.count > 0) return false;
   if (state.commit < lastIndex || stableIndex < lastIndex) return false;
   return reachablePeers(state).every((peer) => peer.canQuiesce && peer.matchIndex === lastIndex);
 }
 
-function reachablePeers({ peers, nowUs, timing }: ReplicaState): readonly Progress[] {
+function reachablePeers({ peers, nowUs, timing }: ReplicaState): readonly FollowerProgress[] {
   return [...peers.values()].filter((peer) => nowUs - peer.silentSinceUs < timing.electionUs);
 }
 
-export function recordPeerRest(state: ReplicaState, peer: Progress, reply: HeartbeatReply): void {
+export function recordPeerQuiescence(
+  state: ReplicaState,
+  peer: FollowerProgress,
+  reply: HeartbeatReply,
+): void {
   const { restUs } = state.timing;
   if (restUs === undefined || reply.round < peer.ackedRound) return;
   peer.canQuiesce = reply.isResting !== undefined;
-  peer.quiescenceEndUs = reply.isResting ? peer.ackedRoundUs + restUs : Number.NEGATIVE_INFINITY;
+  peer.quiescenceEndUs = reply.isResting
+    ? peer.ackedRoundStartUs + restUs
+    : Number.NEGATIVE_INFINITY;
   quiesceIfAccepted(state);
 }
 
 /** Postpones the next heartbeat if a quorum rests, and so does every reachable follower. */
 export function quiesceIfAccepted(state: ReplicaState): void {
   const { restUs, heartbeatUs } = state.timing;
-  if (restUs === undefined || state.quiescenceEndUs !== null || !isIdle(state)) return;
+  if (restUs === undefined || state.quiescenceEndUs !== null || !isLeaderIdle(state)) return;
   const quorumUs = quorumValue(state.configuration, (id) =>
     id === state.id ? state.nowUs + restUs : (state.peers.get(id)?.quiescenceEndUs ?? 0),
   );
@@ -106,10 +113,14 @@ export function acceptQuiescence(
 ): Pick<HeartbeatReply, 'isResting'> {
   if (state.timing.restUs === undefined) return {};
   // The election timer also expires forwarded reads.
-  if (restUs === undefined || restUs > state.timing.restUs || state.reads.forwarded.size > 0)
+  if (
+    restUs === undefined ||
+    restUs > state.timing.restUs ||
+    state.reads.forwardedDeadlinesUs.size > 0
+  )
     return { isResting: false };
-  state.lastContactUs = state.nowUs + restUs;
-  state.electionDeadlineUs = state.lastContactUs + state.electionTimeoutUs;
+  state.lastLeaderContactUs = state.nowUs + restUs;
+  state.electionDeadlineUs = state.lastLeaderContactUs + state.electionTimeoutUs;
   state.armElection();
   return { isResting: true };
 }
@@ -133,18 +144,18 @@ function needsLeader(state: ReplicaState, input: Input): boolean {
 }
 
 /** The first to wake tells the other voters too. If the leader is dead, it needs their votes. */
-function wakeFollower(state: ReplicaState, isFirst: boolean): void {
-  state.lastContactUs = state.nowUs;
+function wakeFollower(state: ReplicaState, isFirstToWake: boolean): void {
+  state.lastLeaderContactUs = state.nowUs;
   state.postponeElection();
   const { id: from, term, leader, configuration } = state;
   const recipients = new Set(
-    isFirst ? [...configuration.voters, ...configuration.votersOutgoing] : [],
+    isFirstToWake ? [...configuration.voters, ...configuration.votersOutgoing] : [],
   );
   if (leader !== null) recipients.add(leader);
   recipients.delete(from);
   for (const to of recipients) {
     state.send(
-      { type: 'heartbeatReply', from, to, term, round: NO_ROUND, isResting: false },
+      { type: 'heartbeatReply', from, to, term, round: WAKE_ONLY_ROUND, isResting: false },
       'term',
     );
   }

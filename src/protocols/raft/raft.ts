@@ -16,7 +16,7 @@ import { onDurable } from './durable.ts';
 import { onElectionTimer, startPreVote } from './election.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
 import { wakeIfNeeded } from './quiescence.ts';
-import { read } from './reads/read-index.ts';
+import { startRead } from './reads/read-index.ts';
 import { receive } from './receive.ts';
 import { onHeartbeatTimer } from './replication/heartbeat.ts';
 import { onPeerUnreachable } from './replication/leader.ts';
@@ -33,20 +33,20 @@ import type { Effect, Entry, Input, Raft, RaftOptions, Timed } from './types.ts'
 export function createRaft(options: RaftOptions): Raft {
   const state = new ReplicaState(options);
   const raft: Raft = { step: (input) => step(state, input), status: () => statusOf(state) };
-  states.set(raft, state);
+  stateByRaft.set(raft, state);
   return raft;
 }
 
-/** Keeps `tailOf` out of the public interface. */
-const states = new WeakMap<Raft, ReplicaState>();
+/** Keeps `logTailOf` out of the public interface. */
+const stateByRaft = new WeakMap<Raft, ReplicaState>();
 
 export interface RaftTail extends Pick<ReplicaState['log'], 'lastTerm' | 'lastIndex'> {
   readonly entries: readonly Entry[];
 }
 
 /** The entries after an index, committed or not. None if they were compacted away. */
-export function tailOf(raft: Raft, afterIndex: number): RaftTail {
-  const log = states.get(raft)?.log;
+export function logTailOf(raft: Raft, afterIndex: number): RaftTail {
+  const log = stateByRaft.get(raft)?.log;
   assert(log !== undefined, 'the raft comes from createRaft');
   const { firstIndex, lastIndex, lastTerm } = log;
   if (afterIndex + 1 < firstIndex) return { lastTerm: 0, lastIndex: afterIndex, entries: [] };
@@ -56,7 +56,7 @@ export function tailOf(raft: Raft, afterIndex: number): RaftTail {
 }
 
 function step(state: ReplicaState, input: Timed<Input>): readonly Effect[] {
-  if (state.halted !== null) return refuseHalted(input);
+  if (state.haltReason !== null) return rejectWhileHalted(input);
   state.begin(input.nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
   wakeIfNeeded(state, input);
@@ -82,7 +82,7 @@ function handleInput(
     case 'transferLeadership':
       return transferLeadership(state, input.to);
     case 'read':
-      return read(state, input.requestId, input.guarantee);
+      return startRead(state, input.requestId, input.guarantee);
     case 'persisted':
       return onDurable(state, input.token);
     case 'applied':
@@ -106,7 +106,7 @@ function handleInput(
 }
 
 /** A halted replica rejects client requests and ignores all other input until it is restarted. */
-function refuseHalted(input: Input): readonly Effect[] {
+function rejectWhileHalted(input: Input): readonly Effect[] {
   if (input.type === 'propose') {
     return input.commands.map(({ requestId }) => ({
       type: 'proposalRejected',

@@ -2,7 +2,7 @@
  * Becomes a follower from any role, and cancels whatever the leader or candidate had in progress.
  */
 import { dropForwardedReads, dropLeaderReads } from './reads/read-drop.ts';
-import { releasePinned } from './snapshots/pins.ts';
+import { discardUnusedSnapshots } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
 import type { ReplicaId, Term } from './types.ts';
 
@@ -15,29 +15,29 @@ export function becomeFollower(
   const isNewTerm = term > state.term;
   if (isNewTerm) state.setTerm(term, null);
   else if (state.role === 'follower' && state.leader === leader) return;
-  const led = state.role === 'leader';
+  const wasLeader = state.role === 'leader';
   state.votes.clear();
   state.isTransferCampaign = false;
-  if (led) {
+  if (wasLeader) {
     state.peers.clear();
     state.uncommittedBytes = 0;
     // Forget when a leader was last heard from, so that we can vote for a successor at once.
-    state.lastContactUs = Number.NEGATIVE_INFINITY;
+    state.lastLeaderContactUs = Number.NEGATIVE_INFINITY;
     state.emit({ type: 'cancelTimer', id: 'heartbeat' });
-    releasePinned(state);
+    discardUnusedSnapshots(state);
   }
   state.changeRole('follower', leader, reason);
   dropLeaderReads(state);
   dropForwardedReads(state);
-  endTransfer(state, leader);
+  endLeadershipTransfer(state, leader);
   state.drawElectionTimeout();
 }
 
 /** Reports the outcome of a leadership transfer, once the next leader is known. */
-function endTransfer(state: ReplicaState, leader: ReplicaId | null): void {
-  if (state.transfer === null || leader === null) return;
-  const { to } = state.transfer;
-  state.transfer = null;
+function endLeadershipTransfer(state: ReplicaState, leader: ReplicaId | null): void {
+  if (state.leadershipTransfer === null || leader === null) return;
+  const { to } = state.leadershipTransfer;
+  state.leadershipTransfer = null;
   const ok = leader === to;
   const reason = ok ? 'it is the leader now' : `${leader} became leader instead`;
   state.emit({ type: 'transferEnded', to, ok, reason });

@@ -45,7 +45,7 @@ const U64_BYTES = 8;
 export class SessionMachine {
   readonly #application: Application;
   readonly #sessions: SessionTable;
-  readonly #proposals: Map<LogIndex, Proposal> = new Map();
+  readonly #proposalByIndex: Map<LogIndex, Proposal> = new Map();
   #appliedIndex: LogIndex = 0;
 
   constructor(application: Application, limits: SessionLimits) {
@@ -61,10 +61,10 @@ export class SessionMachine {
    * Records a proposal's log position. An earlier proposal at that index is settled as `replaced`.
    */
   proposed(requestId: number, index: LogIndex, term: Term): readonly Settled[] {
-    const before = this.#proposals.get(index);
-    this.#proposals.set(index, { requestId, term });
-    if (before === undefined) return [];
-    return [{ requestId: before.requestId, outcome: { kind: 'replaced' } }];
+    const replacedProposal = this.#proposalByIndex.get(index);
+    this.#proposalByIndex.set(index, { requestId, term });
+    if (replacedProposal === undefined) return [];
+    return [{ requestId: replacedProposal.requestId, outcome: { kind: 'replaced' } }];
   }
 
   apply(entries: readonly Entry[]): readonly Settled[] {
@@ -73,9 +73,9 @@ export class SessionMachine {
       assert(entry.index === this.#appliedIndex + 1, 'entries are applied in order');
       const result = this.#applyOne(entry);
       this.#appliedIndex = entry.index;
-      const proposal = this.#proposals.get(entry.index);
+      const proposal = this.#proposalByIndex.get(entry.index);
       if (proposal === undefined) continue;
-      this.#proposals.delete(entry.index);
+      this.#proposalByIndex.delete(entry.index);
       const isOurs = proposal.term === entry.term && result !== null;
       const outcome: ProposalOutcome = isOurs ? result : { kind: 'replaced' };
       settled.push({ requestId: proposal.requestId, outcome });
@@ -117,8 +117,11 @@ export class SessionMachine {
     this.#sessions.restore(bytes.subarray(start, start + length));
     this.#application.restore(bytes.subarray(start + length));
     this.#appliedIndex = index;
-    const passed = [...this.#proposals].filter(([at]) => at <= index);
-    for (const [at] of passed) this.#proposals.delete(at);
-    return passed.map(([, { requestId }]) => ({ requestId, outcome: { kind: 'unknown' } }));
+    const coveredProposals = [...this.#proposalByIndex].filter(([at]) => at <= index);
+    for (const [at] of coveredProposals) this.#proposalByIndex.delete(at);
+    return coveredProposals.map(([, { requestId }]) => ({
+      requestId,
+      outcome: { kind: 'unknown' },
+    }));
   }
 }

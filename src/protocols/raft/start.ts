@@ -8,12 +8,15 @@ export function start(state: ReplicaState): void {
   state.isStarted = true;
   // Act as if we had just heard from a leader, and so refuse votes for one election timeout. A
   // leader's read lease may rely on a heartbeat that we acknowledged just before the crash.
-  if (state.term > 0) state.lastContactUs = state.nowUs;
+  if (state.term > 0) state.lastLeaderContactUs = state.nowUs;
   state.drawElectionTimeout();
   handToStateMachine(state);
-  const { partial } = state;
-  if (partial !== null && partial.issuedBytes === partial.snapshot.sizeBytes) {
-    partial.phase = 'verifying';
-    state.emit({ type: 'verifySnapshot', snapshot: partial.snapshot });
+  const { partialSnapshot } = state;
+  if (
+    partialSnapshot !== null &&
+    partialSnapshot.issuedBytes === partialSnapshot.snapshot.sizeBytes
+  ) {
+    partialSnapshot.phase = 'verifying';
+    state.emit({ type: 'verifySnapshot', snapshot: partialSnapshot.snapshot });
   }
 }

@@ -5,12 +5,12 @@
 import type { RandomStream } from '../../ports/random.ts';
 import { assert } from '../../util/assert.ts';
 import { ConfigurationHistory } from './configuration/history.ts';
-import { lostEndOf } from './damage.ts';
+import { lostTailEndOf } from './damage.ts';
 import { DiskQueue } from './disk-queue.ts';
 import { checkedLimits, checkedTiming } from './limits.ts';
 import { type LogPosition, RaftLog } from './log.ts';
 import { ReadQueue } from './reads/read-queue.ts';
-import type { Progress } from './replication/progress.ts';
+import type { FollowerProgress } from './replication/progress.ts';
 import type {
   Configuration,
   Effect,
@@ -40,8 +40,8 @@ export type Durability = 'none' | 'term' | 'all';
  */
 function restoredLog({ snapshot, compacted, entries }: Restored): RaftLog {
   const base = compacted ?? snapshot;
-  const isShort = base.index + entries.length < snapshot.index;
-  return isShort ? new RaftLog(snapshot, []) : new RaftLog(base, entries);
+  const endsBeforeSnapshot = base.index + entries.length < snapshot.index;
+  return endsBeforeSnapshot ? new RaftLog(snapshot, []) : new RaftLog(base, entries);
 }
 
 /**
@@ -61,7 +61,7 @@ export interface PartialSnapshot {
 
 const NO_EFFECTS: readonly Effect[] = Object.freeze([]);
 
-export interface Transfer {
+export interface LeadershipTransfer {
   readonly to: ReplicaId;
   readonly deadlineUs: number;
 }
@@ -73,7 +73,7 @@ export class ReplicaState {
   readonly random: RandomStream;
   nowUs = 0;
   isStarted = false;
-  halted: string | null = null;
+  haltReason: string | null = null;
 
   // The current term and its election.
   term: Term;
@@ -86,10 +86,10 @@ export class ReplicaState {
   /** This election needs every voter's vote, because a log has a corrupt tail. See `damage.ts`. */
   isUnanimousCampaign = false;
   /** The voters in {@link votes} that granted a pre-vote although their log's tail is corrupt. */
-  readonly damagedGrants: Set<ReplicaId> = new Set();
+  readonly damagedPreVoters: Set<ReplicaId> = new Set();
   readonly voteDamaged: boolean;
   /** The furthest position that the log may have reached before its end was damaged. */
-  lostEnd: LogPosition | null;
+  lostTailEnd: LogPosition | null;
 
   // The log and its pending disk writes.
   readonly log: RaftLog;
@@ -98,13 +98,13 @@ export class ReplicaState {
   readonly disk: DiskQueue = new DiskQueue();
 
   // How far the state machine has applied the log.
-  applied: LogIndex;
+  appliedIndex: LogIndex;
   /**
-   * The last index passed to the state machine. `applying` lists the batches that are not applied
+   * The last index passed to the state machine. `applyingBatches` lists the batches that are not applied
    * yet.
    */
   dispatchedIndex: LogIndex;
-  readonly applying: { index: LogIndex; bytes: number }[] = [];
+  readonly applyingBatches: { index: LogIndex; bytes: number }[] = [];
   applyingBytes = 0;
 
   // The latest snapshot, and those being read, taken or received.
@@ -112,14 +112,14 @@ export class ReplicaState {
   /** Older snapshots that a transfer or the state machine is still reading. */
   readonly pinnedSnapshots: Snapshot[] = [];
   pendingSnapshotIndex: LogIndex | null = null;
-  partial: PartialSnapshot | null;
+  partialSnapshot: PartialSnapshot | null;
 
   // State that only a follower uses.
   /**
    * The last acknowledgement sent to the leader, kept so as not to repeat it in one heartbeat
    * round.
    */
-  acknowledged: { term: Term; round: number; matchIndex: LogIndex } = {
+  lastAcknowledgement: { term: Term; round: number; matchIndex: LogIndex } = {
     term: 0,
     round: 0,
     matchIndex: 0,
@@ -130,15 +130,15 @@ export class ReplicaState {
    * When this replica last heard from a leader, or restarted. It refuses to vote for other
    * candidates for one election timeout after this. During a rest it is the rest's end.
    */
-  lastContactUs: number = Number.NEGATIVE_INFINITY;
+  lastLeaderContactUs: number = Number.NEGATIVE_INFINITY;
   electionTimeoutUs = 0;
   electionDeadlineUs = 0;
   #electionTimerAtUs: number | null = null;
 
   // State that only a leader uses.
-  readonly peers: Map<ReplicaId, Progress> = new Map();
+  readonly peers: Map<ReplicaId, FollowerProgress> = new Map();
   uncommittedBytes = 0;
-  transfer: Transfer | null = null;
+  leadershipTransfer: LeadershipTransfer | null = null;
   leaseRevoked = false;
   /** When this leader last had anything to do but heartbeats. */
   lastActivityUs = 0;
@@ -149,7 +149,7 @@ export class ReplicaState {
   #otherEffects: Effect[] = [];
   /** This step's outgoing messages, and what must be durable before each is sent. */
   #outbox: Message[] = [];
-  readonly #durabilities: Durability[] = [];
+  readonly #outboxDurabilities: Durability[] = [];
 
   constructor(options: RaftOptions) {
     const { restored } = options;
@@ -178,13 +178,13 @@ export class ReplicaState {
     this.commit = Math.min(knownCommitIndex, this.log.lastIndex);
     assert(restored.appliedIndex >= snapshot.index, 'the state machine holds its snapshot');
     assert(restored.appliedIndex <= this.commit, 'only committed entries were applied');
-    this.applied = restored.appliedIndex;
+    this.appliedIndex = restored.appliedIndex;
     this.dispatchedIndex = restored.appliedIndex;
     this.snapshot = snapshot;
     const { lastIndex: index, lastTerm } = this.log;
-    this.lostEnd = lostEndOf(restored, this.term, { index, term: lastTerm });
+    this.lostTailEnd = lostTailEndOf(restored, this.term, { index, term: lastTerm });
     const { partialSnapshot } = restored;
-    this.partial =
+    this.partialSnapshot =
       partialSnapshot === null
         ? null
         : {
@@ -215,7 +215,7 @@ export class ReplicaState {
 
   send(message: Message, durability: Durability): void {
     this.#outbox.push(message);
-    this.#durabilities.push(durability);
+    this.#outboxDurabilities.push(durability);
   }
 
   /** Appends entries to the log. A configuration among them takes effect at once. */
@@ -290,29 +290,29 @@ export class ReplicaState {
   /** Returns the step's effects: disk writes first, then messages, then the rest. */
   finish(): readonly Effect[] {
     const others = this.#otherEffects;
-    const owesNothing = !this.disk.hasPendingWrites && this.#outbox.length === 0;
-    if (owesNothing && others.length === 0) return NO_EFFECTS;
+    const hasNoWritesOrMessages = !this.disk.hasPendingWrites && this.#outbox.length === 0;
+    if (hasNoWritesOrMessages && others.length === 0) return NO_EFFECTS;
     this.#otherEffects = [];
-    if (owesNothing) return others;
+    if (hasNoWritesOrMessages) return others;
     const effects: Effect[] = [];
     this.disk.flush(this, effects);
     for (let at = 0; at < this.#outbox.length; at += 1) {
-      const after = this.disk.tokenFor(this.#durabilities[at] as Durability);
+      const after = this.disk.tokenFor(this.#outboxDurabilities[at] as Durability);
       effects.push({ type: 'send', after, message: this.#outbox[at] as Message });
     }
     for (const effect of others) effects.push(effect);
     this.#outbox.length = 0;
-    this.#durabilities.length = 0;
+    this.#outboxDurabilities.length = 0;
     return effects;
   }
 
   halt(reason: string): readonly Effect[] {
-    this.halted = reason;
+    this.haltReason = reason;
     this.role = 'follower';
     this.leader = null;
     this.#otherEffects = [];
     this.#outbox = [];
-    this.#durabilities.length = 0;
+    this.#outboxDurabilities.length = 0;
     return [{ type: 'halted', reason }];
   }
 }

@@ -16,16 +16,16 @@ export function statusOf(state: ReplicaState): RaftStatus {
     lastIndex: log.lastIndex,
     stableIndex: log.stableIndex,
     commitIndex: state.commit,
-    appliedIndex: state.applied,
+    appliedIndex: state.appliedIndex,
     snapshot: state.snapshot,
     uncommittedBytes: state.uncommittedBytes,
-    peers: peersOf(state),
-    transferTo: state.transfer?.to ?? null,
-    halted: state.halted,
+    peers: peerStatusesOf(state),
+    transferTo: state.leadershipTransfer?.to ?? null,
+    halted: state.haltReason,
   };
 }
 
-function peersOf(state: ReplicaState): readonly PeerStatus[] {
+function peerStatusesOf(state: ReplicaState): readonly PeerStatus[] {
   return [...state.peers.values()].map((peer) => ({
     id: peer.id,
     state: peer.state,
@@ -34,6 +34,6 @@ function peersOf(state: ReplicaState): readonly PeerStatus[] {
     inflightMessages: peer.inflights.messages,
     inflightBytes: peer.inflights.bytes,
     lastContactUs: peer.lastContactUs,
-    snapshotBytesAcknowledged: peer.transfer?.acknowledgedBytes ?? 0,
+    snapshotBytesAcknowledged: peer.snapshotTransfer?.acknowledgedBytes ?? 0,
   }));
 }

@@ -4,7 +4,7 @@
  * arrive at any later time and voters do not wait for the lease to expire in that election.
  */
 import { assert } from '../../util/assert.ts';
-import type { Progress } from './replication/progress.ts';
+import type { FollowerProgress } from './replication/progress.ts';
 import { replicateTo } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
 import type { ReplicaId } from './types.ts';
@@ -14,40 +14,40 @@ export function transferLeadership(state: ReplicaState, to: ReplicaId): void {
   const refuse = (reason: string): void =>
     state.emit({ type: 'transferEnded', to, ok: false, reason });
   if (state.role !== 'leader') return refuse('not the leader');
-  if (state.transfer !== null) return refuse('another transfer is in progress');
+  if (state.leadershipTransfer !== null) return refuse('another transfer is in progress');
   if (to === state.id) {
     return state.emit({ type: 'transferEnded', to, ok: true, reason: 'it is already the leader' });
   }
   const peer = state.peers.get(to);
   if (peer === undefined || !state.configuration.voters.has(to)) return refuse('not a voter');
-  state.transfer = { to, deadlineUs: state.nowUs + 2 * state.timing.electionUs };
-  continueTransfer(state, peer);
+  state.leadershipTransfer = { to, deadlineUs: state.nowUs + 2 * state.timing.electionUs };
+  continueLeadershipTransfer(state, peer);
 }
 
 /** Called after each acknowledgement. Hands over once the transfer's target has caught up. */
-export function continueTransfer(state: ReplicaState, peer: Progress): void {
-  if (state.transfer?.to !== peer.id) return;
+export function continueLeadershipTransfer(state: ReplicaState, peer: FollowerProgress): void {
+  if (state.leadershipTransfer?.to !== peer.id) return;
   if (peer.matchIndex === state.log.lastIndex) return sendTimeoutNow(state, peer.id);
   replicateTo(state, peer);
 }
 
 /** A leader whose transfer passes its deadline keeps leading. */
-export function expireTransfer(state: ReplicaState): void {
-  const { transfer } = state;
-  if (transfer === null || state.nowUs < transfer.deadlineUs) return;
-  state.transfer = null;
+export function expireLeadershipTransfer(state: ReplicaState): void {
+  const { leadershipTransfer } = state;
+  if (leadershipTransfer === null || state.nowUs < leadershipTransfer.deadlineUs) return;
+  state.leadershipTransfer = null;
   const reason = 'it did not take over in time';
-  state.emit({ type: 'transferEnded', to: transfer.to, ok: false, reason });
+  state.emit({ type: 'transferEnded', to: leadershipTransfer.to, ok: false, reason });
 }
 
 /** A leader that must step down asks the most up-to-date voter to take over, without waiting. */
-export function handOver(state: ReplicaState): void {
-  let best: Progress | null = null;
+export function handOverLeadership(state: ReplicaState): void {
+  let bestSuccessor: FollowerProgress | null = null;
   for (const peer of state.peers.values()) {
     if (!state.configuration.voters.has(peer.id)) continue;
-    if (best === null || peer.matchIndex > best.matchIndex) best = peer;
+    if (bestSuccessor === null || peer.matchIndex > bestSuccessor.matchIndex) bestSuccessor = peer;
   }
-  if (best !== null) sendTimeoutNow(state, best.id);
+  if (bestSuccessor !== null) sendTimeoutNow(state, bestSuccessor.id);
 }
 
 function sendTimeoutNow(state: ReplicaState, to: ReplicaId): void {

@@ -11,7 +11,7 @@ export interface ClaimHostStep {
 }
 
 /** The fields of a claim's receipt, or of a start's, that decide what follows. */
-export interface StepResult {
+export interface ClaimStepResult {
   readonly resumed?: boolean;
   readonly isCopyUndecided?: boolean;
   readonly host?: string;
@@ -29,18 +29,19 @@ export interface ClaimedVm {
 export function* claimHost(
   self: string,
   vms: readonly string[],
-  onVm: (result: ClaimedVm) => void,
-): Generator<ClaimHostStep, void, Outcome<StepResult>> {
+  onVmResult: (result: ClaimedVm) => void,
+): Generator<ClaimHostStep, void, Outcome<ClaimStepResult>> {
   for (const vm of vms) {
     const claimed = yield { type: 'claim', vm };
-    const off = { vm, isClaimed: claimed.ok, host: null, error: null };
-    if (!claimed.ok) onVm({ ...off, error: claimed.error });
-    else if (claimed.value.isCopyUndecided) onVm({ ...off, error: undecidedCopyError(vm) });
-    else if (claimed.value.resumed) onVm({ ...off, host: self });
+    const baseResult = { vm, isClaimed: claimed.ok, host: null, error: null };
+    if (!claimed.ok) onVmResult({ ...baseResult, error: claimed.error });
+    else if (claimed.value.isCopyUndecided)
+      onVmResult({ ...baseResult, error: undecidedCopyError(vm) });
+    else if (claimed.value.resumed) onVmResult({ ...baseResult, host: self });
     else {
       const started = yield { type: 'start', vm };
-      onVm({
-        ...off,
+      onVmResult({
+        ...baseResult,
         ...(started.ok ? { host: started.value.host ?? null } : { error: started.error }),
       });
     }

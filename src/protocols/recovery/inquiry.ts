@@ -5,7 +5,7 @@
 import { Phases, type Transitions } from '../phases.ts';
 import type { Survivor } from './survivors.ts';
 
-export interface InquiryKnowledge {
+export interface InquiryDependencies {
   /** The other members of the cluster. */
   readonly peers: () => readonly string[];
   /** The link to the host is up, or an attempt to open it has not failed yet. */
@@ -25,41 +25,41 @@ export type InquiryEffect =
 type Phase = 'asking' | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = { asking: ['ended'], ended: [] };
-const RETRY_INTERVAL_US = 500_000;
+const ASK_INTERVAL_US = 500_000;
 /** A host whose agent has just started needs this long to link with its peers. */
-const DURATION_MIN_US = 3_000_000;
+const INQUIRY_DURATION_MIN_US = 3_000_000;
 /** Longer than it takes to detect a dead link in any link mode. */
-const DURATION_MAX_US = 20_000_000;
+const INQUIRY_DURATION_MAX_US = 20_000_000;
 
-export class Inquiry {
-  readonly #knowledge: InquiryKnowledge;
+export class SurvivorInquiry {
+  readonly #dependencies: InquiryDependencies;
   readonly #beganUs: number;
   readonly #phases = new Phases<Phase>('the inquiry of a recovery', TRANSITIONS, 'asking');
-  readonly #answers = new Map<string, Survivor>();
+  readonly #survivorByHost = new Map<string, Survivor>();
 
-  constructor(knowledge: InquiryKnowledge, nowUs: number) {
-    this.#knowledge = knowledge;
+  constructor(dependencies: InquiryDependencies, nowUs: number) {
+    this.#dependencies = dependencies;
     this.#beganUs = nowUs;
   }
 
   step(input: InquiryInput): readonly InquiryEffect[] {
     if (this.#phases.is('ended')) return [];
-    const peers = this.#knowledge.peers();
+    const peers = this.#dependencies.peers();
     if (input.type === 'answered') {
       const { survivor } = input;
-      if (peers.includes(survivor.host)) this.#answers.set(survivor.host, survivor);
+      if (peers.includes(survivor.host)) this.#survivorByHost.set(survivor.host, survivor);
       return [];
     }
-    const reachable = peers.filter(this.#knowledge.mayAnswer);
-    const silent = reachable.filter((peer) => !this.#answers.has(peer));
+    const reachable = peers.filter(this.#dependencies.mayAnswer);
+    const silent = reachable.filter((peer) => !this.#survivorByHost.has(peer));
     const ageUs = input.nowUs - this.#beganUs;
-    if (ageUs < (silent.length > 0 ? DURATION_MAX_US : DURATION_MIN_US)) {
+    if (ageUs < (silent.length > 0 ? INQUIRY_DURATION_MAX_US : INQUIRY_DURATION_MIN_US)) {
       // Hosts that have answered are asked again, so that no answer is old at the end.
       const asks = reachable.map((peer) => ({ type: 'ask', peer }) as const);
-      return [...asks, { type: 'lookAgain', atUs: input.nowUs + RETRY_INTERVAL_US }];
+      return [...asks, { type: 'lookAgain', atUs: input.nowUs + ASK_INTERVAL_US }];
     }
     this.#phases.enter('ended');
     if (silent.length > 0) return [{ type: 'giveUp', silent }];
-    return [{ type: 'finish', answers: [...this.#answers.values()] }];
+    return [{ type: 'finish', answers: [...this.#survivorByHost.values()] }];
   }
 }

@@ -7,21 +7,21 @@
  * vote, so that of two simultaneous recoveries at most one gets a quorum.
  */
 
-import { DEFINITION_PREFIX, type VmOwnership } from '../../ports/ownership/types.ts';
+import { VM_DEFINITION_PREFIX, type VmOwnership } from '../../ports/ownership/types.ts';
 import type { RecoveredVm, RecoveryReport } from '../../ports/recovery.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import {
   FORMER_IDENTITIES_MAX,
-  isRecovered,
-  RECOVERY_KEY,
+  isEpochFromRecovery,
+  RECOVERY_DOCUMENT_KEY,
   RECOVERY_OPERATOR,
-  recoveryOf,
+  recoveryRecordOf,
 } from './record.ts';
-import { isMember } from './refusal.ts';
+import { isOriginalMember } from './refusal.ts';
 import type { SurvivingCopy, Survivor } from './survivors.ts';
 
 /** Far more changes of owner than a survivor can have missed. Epochs have 32 bits on the wire. */
-const EPOCH_GAP = 1_000_000;
+const RECOVERY_EPOCH_JUMP = 1_000_000;
 const NEW_VOTERS_MAX = 3;
 
 export interface RecoveryParameters {
@@ -32,37 +32,39 @@ export interface RecoveryParameters {
   readonly markUnconfirmed: (definition: string) => string | null;
 }
 
-interface Copy extends SurvivingCopy {
+interface HostedVmProcess extends SurvivingCopy {
   readonly host: string;
 }
 
 /** Turns `machine`, the state at the end of the surviving log, into the first state of the next log. */
-export function recover(
+export function applyForcedRecovery(
   machine: OwnershipMachine,
-  answered: readonly Survivor[],
+  respondents: readonly Survivor[],
   parameters: RecoveryParameters,
 ): Omit<RecoveryReport, 'isDryRun' | 'lastIndex'> {
-  const survivors = answered.filter((each) => isMember(each, machine));
-  const names = survivors.map(({ host }) => host).sort();
-  const remainingVoters = machine.hosts.voters().filter((host) => names.includes(host));
-  const voters = remainingVoters.length > 0 ? remainingVoters : names.slice(0, NEW_VOTERS_MAX);
-  const absent = machine.hosts.list().filter(({ host }) => !names.includes(host));
+  const survivors = respondents.filter((each) => isOriginalMember(each, machine));
+  const survivorNames = survivors.map(({ host }) => host).sort();
+  const remainingVoters = machine.hosts.voters().filter((host) => survivorNames.includes(host));
+  const voters =
+    remainingVoters.length > 0 ? remainingVoters : survivorNames.slice(0, NEW_VOTERS_MAX);
+  const absent = machine.hosts.list().filter(({ host }) => !survivorNames.includes(host));
   const copies = survivors.flatMap(({ host, copies }) => copies.map((copy) => ({ ...copy, host })));
   const epochs = [...machine.list(), ...copies].map((each) => each.epoch);
-  const epoch = epochs.reduce((a, b) => Math.max(a, b), machine.highestRetiredEpoch) + EPOCH_GAP;
+  const epoch =
+    epochs.reduce((a, b) => Math.max(a, b), machine.highestRetiredEpoch) + RECOVERY_EPOCH_JUMP;
   const vms: RecoveredVm[] = [];
   const entries: VmOwnership[] = [];
-  for (const vm of allVms(machine, copies)) {
+  for (const vm of allVmNames(machine, copies)) {
     const before = machine.get(vm);
     const vmCopies = copies.filter((copy) => copy.vm === vm);
     const recoveredVm = recoveredVmOf(vm, machine, vmCopies, survivors);
-    const definition = machine.documents.byKey.get(DEFINITION_PREFIX + vm)?.text;
+    const definition = machine.documents.byKey.get(VM_DEFINITION_PREFIX + vm)?.text;
     const markedDefinition =
       recoveredVm.state === 'running' || !definition
         ? null
         : parameters.markUnconfirmed(definition);
     if (markedDefinition !== null)
-      machine.documents.overwrite(DEFINITION_PREFIX + vm, markedDefinition);
+      machine.documents.overwrite(VM_DEFINITION_PREFIX + vm, markedDefinition);
     const previousMigrationTarget = before?.migration?.to ?? null;
     vms.push({
       vm,
@@ -88,12 +90,12 @@ export function recover(
   }
   const { identity } = parameters;
   const formerIdentity = machine.upgrade.identity ?? '';
-  const former = [...recoveryOf(machine).formerIdentities, formerIdentity];
+  const formerIdentities = [...recoveryRecordOf(machine).formerIdentities, formerIdentity];
   const record = {
-    formerIdentities: former.slice(-FORMER_IDENTITIES_MAX),
+    formerIdentities: formerIdentities.slice(-FORMER_IDENTITIES_MAX),
     absent: absent.map(({ host, number }) => ({ host, number })),
   };
-  machine.documents.overwrite(RECOVERY_KEY, JSON.stringify(record));
+  machine.documents.overwrite(RECOVERY_DOCUMENT_KEY, JSON.stringify(record));
   machine.collections.renumber();
   machine.leases.renumber();
   machine.replaceOwners(entries, epoch);
@@ -101,38 +103,42 @@ export function recover(
   machine.eraVoting.forceNextEra(parameters.atMs, parameters.why);
   machine.upgrade.replaceIdentity(identity);
   const absentHosts = absent.map(({ host }) => host);
-  return { identity, formerIdentity, survivors: names, voters, absent: absentHosts, vms };
+  return { identity, formerIdentity, survivors: survivorNames, voters, absent: absentHosts, vms };
 }
 
-function allVms(machine: OwnershipMachine, copies: readonly Copy[]): readonly string[] {
+function allVmNames(
+  machine: OwnershipMachine,
+  copies: readonly HostedVmProcess[],
+): readonly string[] {
   const defined = [...machine.documents.byKey.keys()]
-    .filter((key) => key.startsWith(DEFINITION_PREFIX))
-    .map((key) => key.slice(DEFINITION_PREFIX.length));
+    .filter((key) => key.startsWith(VM_DEFINITION_PREFIX))
+    .map((key) => key.slice(VM_DEFINITION_PREFIX.length));
   return [...new Set([...defined, ...[...machine.list(), ...copies].map(({ vm }) => vm)])].sort();
 }
 
 function recoveredVmOf(
   vm: string,
   machine: OwnershipMachine,
-  copies: readonly Copy[],
+  copies: readonly HostedVmProcess[],
   survivors: readonly Survivor[],
 ): Pick<RecoveredVm, 'owner' | 'state'> {
   const entry = machine.get(vm);
   const { lastEpoch = 0, ranEpoch = 0 } = machine.histories.get(vm) ?? {};
-  const isCurrent = ({ host, epoch, isFrozen }: Copy): boolean => {
+  const isCurrent = ({ host, epoch, isFrozen }: HostedVmProcess): boolean => {
     if (epoch >= lastEpoch) return true;
     if (!isFrozen) return entry?.owner === host;
     if (entry === null) return false;
-    if (entry.owner === host && isRecovered(entry)) return true;
+    if (entry.owner === host && isEpochFromRecovery(entry)) return true;
     // The migration committed, and perhaps a claim undid it, but the VM is not known to have run.
     const isHandedOver = entry.by.type === 'migrated' && entry.epoch === epoch + 1;
-    const isTakenBack = entry.owner === host && entry.epoch === epoch + 2;
-    return (isHandedOver || isTakenBack) && ranEpoch !== epoch + 1;
+    const isReclaimed = entry.owner === host && entry.epoch === epoch + 2;
+    return (isHandedOver || isReclaimed) && ranEpoch !== epoch + 1;
   };
-  const [best] = copies
+  const [newestCopy] = copies
     .filter(isCurrent)
     .sort((a, b) => b.epoch - a.epoch || Number(a.isFrozen) - Number(b.isFrozen));
-  if (best !== undefined) return { owner: best.host, state: best.isFrozen ? 'frozen' : 'running' };
+  if (newestCopy !== undefined)
+    return { owner: newestCopy.host, state: newestCopy.isFrozen ? 'frozen' : 'running' };
   if (entry === null) return { owner: null, state: 'stopped' };
   const owner = survivors.find(({ host }) => host === entry.owner);
   if (owner === undefined) return { owner: entry.owner, state: 'absent' };

@@ -16,16 +16,18 @@ export interface RecoveryRecord {
   readonly absent: readonly { readonly host: string; readonly number: number }[];
 }
 
-export const RECOVERY_KEY = 'recovery/last';
+export const RECOVERY_DOCUMENT_KEY = 'recovery/last';
 export const FORMER_IDENTITIES_MAX = 16;
 /** The operator that a recovery names in a VM's entry. No certificate has a name with a space. */
 export const RECOVERY_OPERATOR = 'group recover';
 
-const NO_RECOVERY: RecoveryRecord = { formerIdentities: [], absent: [] };
+const EMPTY_RECOVERY_RECORD: RecoveryRecord = { formerIdentities: [], absent: [] };
 
-export function recoveryOf({ documents }: Pick<OwnershipMachine, 'documents'>): RecoveryRecord {
-  const text = documents.byKey.get(RECOVERY_KEY)?.text;
-  if (text === undefined) return NO_RECOVERY;
+export function recoveryRecordOf({
+  documents,
+}: Pick<OwnershipMachine, 'documents'>): RecoveryRecord {
+  const text = documents.byKey.get(RECOVERY_DOCUMENT_KEY)?.text;
+  if (text === undefined) return EMPTY_RECOVERY_RECORD;
   try {
     const { formerIdentities, absent } = JSON.parse(text) as RecoveryRecord;
     return {
@@ -33,18 +35,20 @@ export function recoveryOf({ documents }: Pick<OwnershipMachine, 'documents'>): 
       absent: absent.map(({ host, number }) => ({ host, number })),
     };
   } catch {
-    return NO_RECOVERY;
+    return EMPTY_RECOVERY_RECORD;
   }
 }
 
 /** Whether the cluster has this identity, or had it before a recovery. */
 export function hasHadIdentity(machine: OwnershipMachine, identity: string): boolean {
-  return [machine.upgrade.identity, ...recoveryOf(machine).formerIdentities].includes(identity);
+  return [machine.upgrade.identity, ...recoveryRecordOf(machine).formerIdentities].includes(
+    identity,
+  );
 }
 
 /** The members that a recovery declared off, and that have not rejoined since. */
 export function absentHosts(machine: OwnershipMachine): readonly string[] {
-  const { absent } = recoveryOf(machine);
+  const { absent } = recoveryRecordOf(machine);
   return absent.flatMap(({ host, number }) =>
     machine.hosts.get(host)?.number === number ? host : [],
   );
@@ -52,10 +56,10 @@ export function absentHosts(machine: OwnershipMachine): readonly string[] {
 
 /** Such a host may return with its old log even after its removal, and must then hear of the recovery. */
 export function missedRecovery(machine: OwnershipMachine, host: string): boolean {
-  return recoveryOf(machine).absent.some((each) => each.host === host);
+  return recoveryRecordOf(machine).absent.some((each) => each.host === host);
 }
 
 /** Whether a recovery gave the VM its present epoch. */
-export function isRecovered({ by }: VmOwnership): boolean {
+export function isEpochFromRecovery({ by }: VmOwnership): boolean {
   return by.type === 'claimed' && by.operator === RECOVERY_OPERATOR;
 }

@@ -3,7 +3,7 @@
  * `unconfirmed`. Its VM starts nowhere until an operator has removed the mark.
  */
 
-import { DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
+import { VM_DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { shellQuote } from '../../util/input/name.ts';
@@ -26,8 +26,8 @@ export function markAsUnconfirmed(text: string): string | null {
 }
 
 /** Why the VM must not start yet, or null. */
-export function refusalOfUnconfirmed(vm: string, log: OwnershipMachine): DwcpError | null {
-  const text = log.documents.byKey.get(DEFINITION_PREFIX + vm)?.text ?? '';
+export function unconfirmedStartError(vm: string, machine: OwnershipMachine): DwcpError | null {
+  const text = machine.documents.byKey.get(VM_DEFINITION_PREFIX + vm)?.text ?? '';
   // Nearly every definition is spared the parsing.
   if (!text.includes('"unconfirmed"')) return null;
   const unconfirmedReason = (readJson(text) as MarkedDefinition | null | undefined)?.unconfirmed;

@@ -2,12 +2,12 @@
  * Byte-wise parsers for the destination QEMU's replies: the NBD handshake of a disk connection, and
  * the return path of the migration stream.
  */
-import type { Stage } from '../../ports/local-sockets.ts';
+import type { RelayStage } from '../../ports/local-sockets.ts';
 
 /** A parser as a generator. It receives one byte per `next` call, so it needs no buffer. */
-type Reader<Result> = Generator<void, Result, number>;
+type ByteParser<Result> = Generator<void, Result, number>;
 
-const GREETING = new TextEncoder().encode('NBDMAGICIHAVEOPT');
+const NBD_GREETING = new TextEncoder().encode('NBDMAGICIHAVEOPT');
 const REPLY_MAGIC = [0x00, 0x03, 0xe8, 0x89, 0x04, 0x55, 0x65, 0xa9];
 const [OPTION_STARTTLS, OPTION_GO, REPLY_ACK] = [5, 7, 1];
 const [SHUT, PONG, SWITCHOVER_ACK] = [1, 2, 7];
@@ -21,7 +21,7 @@ const OPENING_PING = 1;
  * once, and null otherwise.
  */
 export function createStreamParser<Result>(
-  reader: Reader<Result>,
+  reader: ByteParser<Result>,
 ): (piece: Uint8Array) => Result | null {
   let step = reader.next();
   return (piece) => {
@@ -38,10 +38,10 @@ export function createStreamParser<Result>(
  * Parses an NBD server's handshake. Returns `disk` at its end, or `stream` on TLS or another
  * protocol.
  */
-export function* stageAfterHandshake(): Reader<Stage> {
-  if (!(yield* matches(GREETING))) return 'stream';
+export function* stageAfterHandshake(): ByteParser<RelayStage> {
+  if (!(yield* consumeExpectedBytes(NBD_GREETING))) return 'stream';
   yield* readBigEndian(2);
-  while (yield* matches(REPLY_MAGIC)) {
+  while (yield* consumeExpectedBytes(REPLY_MAGIC)) {
     const [option, type] = [yield* readBigEndian(4), yield* readBigEndian(4)];
     for (let remaining = yield* readBigEndian(4); remaining > 0; remaining -= 1) yield;
     if (type === REPLY_ACK && option === OPTION_GO) return 'disk';
@@ -56,7 +56,7 @@ export function* stageAfterHandshake(): Reader<Stage> {
  * resumes its VM. Returns false at any message that plain pre-copy does not use: in post-copy the
  * VM has already left the source, so a refusal would lose it.
  */
-export function* parseUntilSuccess(): Reader<boolean> {
+export function* parseUntilMigrationSuccess(): ByteParser<boolean> {
   for (;;) {
     const [type, bytes] = [yield* readBigEndian(2), yield* readBigEndian(2)];
     if (type === SWITCHOVER_ACK && bytes === 0) continue;
@@ -66,12 +66,12 @@ export function* parseUntilSuccess(): Reader<boolean> {
   }
 }
 
-function* matches(bytes: Iterable<number>): Reader<boolean> {
+function* consumeExpectedBytes(bytes: Iterable<number>): ByteParser<boolean> {
   for (const byte of bytes) if ((yield) !== byte) return false;
   return true;
 }
 
-function* readBigEndian(bytes: number): Reader<number> {
+function* readBigEndian(bytes: number): ByteParser<number> {
   let value = 0;
   for (let at = 0; at < bytes; at += 1) value = value * 256 + (yield);
   return value;

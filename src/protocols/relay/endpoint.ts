@@ -4,14 +4,16 @@ import type { SocketAddress } from '../../ports/local-sockets.ts';
 /** Returns null for an invalid address. An IPv6 address must be in square brackets. */
 export function parseEndpoint(text: string): SocketAddress | null {
   const [, scheme = '', rest = ''] = /^(unix:|tcp:)?(.*)$/s.exec(text) ?? [];
-  const bare = rest.replace(/^\/\/(?=\/|[^/])/, '');
-  if (scheme !== 'tcp:' && bare.startsWith('/')) {
-    return bare.length <= PATH_BYTES_MAX && !bare.endsWith('/') ? { path: bare } : null;
+  const addressText = rest.replace(/^\/\/(?=\/|[^/])/, '');
+  if (scheme !== 'tcp:' && addressText.startsWith('/')) {
+    return addressText.length <= PATH_BYTES_MAX && !addressText.endsWith('/')
+      ? { path: addressText }
+      : null;
   }
   if (scheme === 'unix:') return null;
-  const [, host, bracketed, digits] =
-    /^(?:([^\s:/[\]]+)|\[([0-9A-Fa-f:.]+)\]):(\d{1,5})$/.exec(bare) ?? [];
-  const port = Number(digits);
+  const [, host, bracketed, portText] =
+    /^(?:([^\s:/[\]]+)|\[([0-9A-Fa-f:.]+)\]):(\d{1,5})$/.exec(addressText) ?? [];
+  const port = Number(portText);
   const hostName = host ?? bracketed;
   return hostName !== undefined && port >= 1 && port <= 65_535 ? { host: hostName, port } : null;
 }
@@ -21,8 +23,8 @@ export function parseEndpoints(text: string): readonly SocketAddress[] | null {
   const [, head = '', last] = /^(.*)-(\d{1,5})$/.exec(text) ?? [];
   const first = parseEndpoint(head);
   if (first === null || 'path' in first) {
-    const place = parseEndpoint(text);
-    return place === null ? null : [place];
+    const address = parseEndpoint(text);
+    return address === null ? null : [address];
   }
   const length = Number(last) - first.port + 1;
   if (length < 1 || length > RANGE_PORTS_MAX || Number(last) > 65_535) return null;
@@ -30,9 +32,9 @@ export function parseEndpoints(text: string): readonly SocketAddress[] | null {
 }
 
 /** The canonical text form of an address. */
-export function formatEndpoint(place: SocketAddress): string {
-  if ('path' in place) return `unix:${place.path}`;
-  return `tcp:${place.host.includes(':') ? `[${place.host}]` : place.host}:${place.port}`;
+export function formatEndpoint(address: SocketAddress): string {
+  if ('path' in address) return `unix:${address.path}`;
+  return `tcp:${address.host.includes(':') ? `[${address.host}]` : address.host}:${address.port}`;
 }
 
 /** The kernel's limit for the path of a unix socket. */

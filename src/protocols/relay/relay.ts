@@ -9,14 +9,14 @@
  * once, unless others to that peer exist, since it may be the memory stream that follows a disk
  * copy.
  */
-import type { Stage } from '../../ports/local-sockets.ts';
+import type { RelayStage } from '../../ports/local-sockets.ts';
 import type { ConnectionRef, RelayEffect, RelayInput, RelayMessage, Route } from './types.ts';
 
 /** The limit on connections, across all peers. */
 export const CONNECTIONS_MAX = 256;
 
 interface Connection extends ConnectionRef, Route {
-  readonly isOurs: boolean;
+  readonly isLocallyInitiated: boolean;
   state: 'opening' | 'dialling' | 'open';
   sentAll: boolean;
   peerSentAll: boolean;
@@ -24,12 +24,12 @@ interface Connection extends ConnectionRef, Route {
 
 export class RelayCore {
   readonly #connections = new Map<string, Connection>();
-  readonly #links = new Set<string>();
-  readonly #accepts: (target: string) => boolean;
+  readonly #linkedPeers = new Set<string>();
+  readonly #isTargetAllowed: (target: string) => boolean;
 
   /** `accepts` tells whether peers may ask this host to connect to `target`. */
   constructor(accepts: (target: string) => boolean) {
-    this.#accepts = accepts;
+    this.#isTargetAllowed = accepts;
   }
 
   get size(): number {
@@ -41,7 +41,7 @@ export class RelayCore {
       case 'linkUp':
         return this.#onLinkUp(input.peer, input.peerRestarted);
       case 'linkDown':
-        return this.#links.delete(input.peer) ? [{ type: 'timeCut', peer: input.peer }] : [];
+        return this.#linkedPeers.delete(input.peer) ? [{ type: 'timeCut', peer: input.peer }] : [];
       case 'heard':
         return this.#onMessage(input.peer, input.message);
       case 'accepted':
@@ -56,7 +56,7 @@ export class RelayCore {
         if (!this.#mayKeepVmPaused(input, input.stages)) return [];
         return this.#end(input, `the program on ${input.peer} did not answer in time`, true);
       case 'cutDue':
-        if (this.#links.has(input.peer)) return [];
+        if (this.#linkedPeers.has(input.peer)) return [];
         return this.#endAll(input.peer, `the link to ${input.peer} stayed down too long`);
       case 'stopping':
         return [...this.#connections.values()].flatMap((each) =>
@@ -70,23 +70,26 @@ export class RelayCore {
    * of a disk copy ends. A connection without any data may be such a handshake too, because an NBD
    * client sends nothing until the server greets it.
    */
-  #mayKeepVmPaused(connectionRef: ConnectionRef, stages: ReadonlyMap<string, Stage>): boolean {
+  #mayKeepVmPaused(connectionRef: ConnectionRef, stages: ReadonlyMap<string, RelayStage>): boolean {
     const stage = stages.get(keyOf(connectionRef));
     if (stage !== 'silent') return stage === 'handshake';
     // A silent connection is harmless if another one to the same address already carries the
     // migration stream. It is then post-copy's second channel, which is idle until a page fault.
     const target = this.#connections.get(keyOf(connectionRef))?.target;
     return !this.#connectionsWith(connectionRef.peer).some(
-      (other) => other.isOurs && other.target === target && stages.get(keyOf(other)) === 'stream',
+      (other) =>
+        other.isLocallyInitiated &&
+        other.target === target &&
+        stages.get(keyOf(other)) === 'stream',
     );
   }
 
   #onLinkUp(peer: string, peerRestarted: boolean): RelayEffect[] {
-    this.#links.add(peer);
+    this.#linkedPeers.add(peer);
     if (peerRestarted) return this.#endAll(peer, `the relay on ${peer} was restarted`);
     const liveConnections = this.#connectionsWith(peer);
     const effects: RelayEffect[] = [
-      sendToPeer(peer, { type: 'held', connections: liveConnections.map(numberOf) }),
+      sendToPeer(peer, { type: 'held', connections: liveConnections.map(connectionNumberOf) }),
     ];
     for (const { connection, state, target, isEncoded, sentAll } of liveConnections) {
       // Resend the messages that may have been lost in the outage.
@@ -101,27 +104,27 @@ export class RelayCore {
   #onMessage(peer: string, message: RelayMessage): readonly RelayEffect[] {
     if (message.type === 'held') return this.#reconcile(peer, new Set(message.connections));
     const connectionRef = { peer, connection: message.connection };
-    const known = this.#connections.get(keyOf(connectionRef));
+    const tracked = this.#connections.get(keyOf(connectionRef));
     switch (message.type) {
       case 'open':
-        return known === undefined
+        return tracked === undefined
           ? this.#onOpenRequest(connectionRef, message)
-          : this.#repeatOpenReply(known);
+          : this.#repeatOpenReply(tracked);
       case 'opened':
-        if (known?.state !== 'opening' || !known.isOurs) return [];
-        if (message.isEncoded !== known.isEncoded) {
+        if (tracked?.state !== 'opening' || !tracked.isLocallyInitiated) return [];
+        if (message.isEncoded !== tracked.isEncoded) {
           return this.#end(
-            known,
+            tracked,
             `${peer} does not support encoding: upgrade it, or use --encode never`,
             true,
           );
         }
-        known.state = 'open';
+        tracked.state = 'open';
         return [{ type: 'send', ...connectionRef }];
       case 'ended':
-        if (known === undefined) return [];
-        known.peerSentAll = true;
-        return this.#closeIfBothDone(known);
+        if (tracked === undefined) return [];
+        tracked.peerSentAll = true;
+        return this.#closeIfBothDone(tracked);
       case 'closed':
         return this.#end(connectionRef, message.reason, false);
     }
@@ -130,10 +133,10 @@ export class RelayCore {
   #onLocalAccept({ peer, connection, target, isEncoded }: ConnectionRef & Route): RelayEffect[] {
     const connectionRef = { peer, connection };
     const refuse = (reason: string): RelayEffect[] => [{ type: 'close', ...connectionRef, reason }];
-    if (!this.#links.has(peer) && this.#connectionsWith(peer).length === 0)
+    if (!this.#linkedPeers.has(peer) && this.#connectionsWith(peer).length === 0)
       return refuse(`no link to ${peer}`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
-    this.#add({ ...connectionRef, isOurs: true, state: 'opening', target, isEncoded });
+    this.#add({ ...connectionRef, isLocallyInitiated: true, state: 'opening', target, isEncoded });
     // Set up the receiver first, so that it is ready before the peer can send anything.
     return [
       { type: 'receive', ...connectionRef, isEncoded },
@@ -149,27 +152,39 @@ export class RelayCore {
         reason,
       }),
     ];
-    if (!this.#accepts(target))
+    if (!this.#isTargetAllowed(target))
       return refuse(`the peer's relay does not allow "${target}": add it to its --accept`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
-    this.#add({ ...connectionRef, isOurs: false, state: 'dialling', target, isEncoded });
+    this.#add({
+      ...connectionRef,
+      isLocallyInitiated: false,
+      state: 'dialling',
+      target,
+      isEncoded,
+    });
     return [{ type: 'dial', ...connectionRef, target }];
   }
 
   /** A repeated `open` means that our reply was lost, so send it again. */
-  #repeatOpenReply({ peer, connection, state, isOurs, isEncoded }: Connection): RelayEffect[] {
-    return state === 'open' && !isOurs
+  #repeatOpenReply({
+    peer,
+    connection,
+    state,
+    isLocallyInitiated,
+    isEncoded,
+  }: Connection): RelayEffect[] {
+    return state === 'open' && !isLocallyInitiated
       ? [sendToPeer(peer, { type: 'opened', connection, isEncoded })]
       : [];
   }
 
   #onDialResult(connectionRef: ConnectionRef, error: string | null): RelayEffect[] {
-    const known = this.#connections.get(keyOf(connectionRef));
+    const tracked = this.#connections.get(keyOf(connectionRef));
     const { peer, connection } = connectionRef;
-    if (known?.state !== 'dialling') return [{ type: 'close', peer, connection, reason: null }];
+    if (tracked?.state !== 'dialling') return [{ type: 'close', peer, connection, reason: null }];
     if (error !== null) return this.#end(connectionRef, error, true);
-    known.state = 'open';
-    const { isEncoded } = known;
+    tracked.state = 'open';
+    const { isEncoded } = tracked;
     return [
       { type: 'receive', peer, connection, isEncoded },
       { type: 'send', peer, connection },
@@ -178,39 +193,46 @@ export class RelayCore {
   }
 
   #onSentAll(connectionRef: ConnectionRef): RelayEffect[] {
-    const known = this.#connections.get(keyOf(connectionRef));
-    if (known === undefined) return [];
-    known.sentAll = true;
-    const { peer, connection } = known;
-    return [sendToPeer(peer, { type: 'ended', connection }), ...this.#closeIfBothDone(known)];
+    const tracked = this.#connections.get(keyOf(connectionRef));
+    if (tracked === undefined) return [];
+    tracked.sentAll = true;
+    const { peer, connection } = tracked;
+    return [sendToPeer(peer, { type: 'ended', connection }), ...this.#closeIfBothDone(tracked)];
   }
 
-  #closeIfBothDone(known: Connection): RelayEffect[] {
-    return known.sentAll && known.peerSentAll ? this.#end(known, null, false) : [];
+  #closeIfBothDone(tracked: Connection): RelayEffect[] {
+    return tracked.sentAll && tracked.peerSentAll ? this.#end(tracked, null, false) : [];
   }
 
   /** After a reconnect, closes the connections that the peer no longer has. */
   #reconcile(peer: string, liveConnections: ReadonlySet<number>): RelayEffect[] {
     return this.#connectionsWith(peer)
       .filter(({ state, connection }) => state !== 'opening' && !liveConnections.has(connection))
-      .flatMap((known) =>
-        this.#end(known, known.sentAll ? null : `${peer} dropped the connection`, false),
+      .flatMap((tracked) =>
+        this.#end(tracked, tracked.sentAll ? null : `${peer} dropped the connection`, false),
       );
   }
 
   #connectionsWith(peer: string): Connection[] {
-    return [...this.#connections.values()].filter((known) => known.peer === peer);
+    return [...this.#connections.values()].filter((tracked) => tracked.peer === peer);
   }
 
   #endAll(peer: string, reason: string): RelayEffect[] {
-    return this.#connectionsWith(peer).flatMap((known) => this.#end(known, reason, false));
+    return this.#connectionsWith(peer).flatMap((tracked) => this.#end(tracked, reason, false));
   }
 
-  #end({ peer, connection }: ConnectionRef, reason: string | null, tell: boolean): RelayEffect[] {
+  #end(
+    { peer, connection }: ConnectionRef,
+    reason: string | null,
+    shouldNotifyPeer: boolean,
+  ): RelayEffect[] {
     const connectionRef = { peer, connection };
     if (!this.#connections.delete(keyOf(connectionRef))) return [];
     const closeMessage = sendToPeer(peer, { type: 'closed', connection, reason: reason ?? '' });
-    return [{ type: 'close', ...connectionRef, reason }, ...(tell ? [closeMessage] : [])];
+    return [
+      { type: 'close', ...connectionRef, reason },
+      ...(shouldNotifyPeer ? [closeMessage] : []),
+    ];
   }
 
   #add(connection: Omit<Connection, 'sentAll' | 'peerSentAll'>): void {
@@ -223,7 +245,7 @@ export class RelayCore {
 }
 
 export const keyOf = ({ peer, connection }: ConnectionRef): string => `${peer}/${connection}`;
-const numberOf = ({ connection }: ConnectionRef): number => connection;
+const connectionNumberOf = ({ connection }: ConnectionRef): number => connection;
 const sendToPeer = (peer: string, message: RelayMessage): RelayEffect => ({
   type: 'say',
   peer,

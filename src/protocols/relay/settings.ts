@@ -2,7 +2,7 @@
  * The operator's settings for the relay, which carries QEMU migration connections between hosts,
  * and the rule for which connections are compressed.
  */
-import type { BulkPathFacts } from '../../ports/transport.ts';
+import type { BulkPathStats } from '../../ports/transport.ts';
 
 export const ENCODE_CHOICES = ['auto', 'always', 'never'] as const;
 
@@ -36,7 +36,7 @@ const HANDSHAKE_TIMING = { roundTrips: 15, slackUs: 2_500_000, maxUs: 5_000_000 
 
 export function handshakeTimeoutUs(
   { handshakeTimeoutMs }: RelaySettings,
-  path: Pick<BulkPathFacts, 'rttMinUs'> | null,
+  path: Pick<BulkPathStats, 'rttMinUs'> | null,
 ): number {
   if (handshakeTimeoutMs !== 'auto') return handshakeTimeoutMs * 1000;
   const { roundTrips, slackUs, maxUs } = HANDSHAKE_TIMING;
@@ -53,9 +53,9 @@ const LAN_RTT_US = 1_000;
  */
 export function shouldEncode(
   { encode, maxBytesPerSec }: RelaySettings,
-  path: Pick<BulkPathFacts, 'streams' | 'rttMinUs'> | null,
+  path: Pick<BulkPathStats, 'streams' | 'rttMinUs'> | null,
 ): boolean {
   if (encode !== 'auto') return encode === 'always';
-  const isNear = path !== null && path.streams > 0 && path.rttMinUs < LAN_RTT_US;
-  return maxBytesPerSec > 0 || !isNear;
+  const isOnLan = path !== null && path.streams > 0 && path.rttMinUs < LAN_RTT_US;
+  return maxBytesPerSec > 0 || !isOnLan;
 }

@@ -1,5 +1,5 @@
 /** A relay's inputs and effects, and the messages between two relays. */
-import type { Stage } from '../../ports/local-sockets.ts';
+import type { RelayStage } from '../../ports/local-sockets.ts';
 
 /** Identifies a relayed connection: the peer, and a random number chosen by the accepting relay. */
 export interface ConnectionRef {
@@ -34,7 +34,10 @@ export type RelayInput =
   | ({ readonly type: 'sentAll' } & ConnectionRef)
   | ({ readonly type: 'broke'; readonly reason: string } & ConnectionRef)
   /** A connection's handshake timeout expired. `stages` says how far each connection has got. */
-  | ({ readonly type: 'handshakeDue'; readonly stages: ReadonlyMap<string, Stage> } & ConnectionRef)
+  | ({
+      readonly type: 'handshakeDue';
+      readonly stages: ReadonlyMap<string, RelayStage>;
+    } & ConnectionRef)
   /** The link to `peer` went down a while ago, and the timer that `timeCut` started has expired. */
   | { readonly type: 'cutDue'; readonly peer: string }
   | { readonly type: 'stopping' };

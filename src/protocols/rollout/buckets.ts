@@ -5,12 +5,12 @@
 import type { Flag } from '../../ports/rollout.ts';
 import { seededStream } from '../../util/seeded-stream.ts';
 
-export const BUCKETS: number = 2 ** 31;
+export const BUCKET_COUNT: number = 2 ** 31;
 
 /** A host's bucket for a flag. Never change this hash: hosts on different releases must agree. */
 export function bucketOf(flag: Flag, host: string): number {
   const mix = (hash: number, letter: string): number =>
-    seededStream(hash ^ letter.charCodeAt(0)).below(BUCKETS);
+    seededStream(hash ^ letter.charCodeAt(0)).below(BUCKET_COUNT);
   return [...`${flag}/${host}`].reduce(mix, 0);
 }
 
@@ -19,7 +19,7 @@ export function bucketOf(flag: Flag, host: string): number {
  * least one host with the flag and one without, so that their migrations can be compared.
  */
 export function bucketThresholdFor(flag: Flag, hosts: readonly string[], percent: number): number {
-  if (percent === 100) return BUCKETS;
+  if (percent === 100) return BUCKET_COUNT;
   const buckets = hosts.map((host) => bucketOf(flag, host)).sort((a, b) => a - b);
   const count = Math.min(hosts.length - 1, Math.ceil((hosts.length * percent) / 100));
   return buckets[count] ?? 0;

@@ -4,7 +4,7 @@
  * continue.
  */
 import type { Flag } from '../../ports/rollout.ts';
-import { advanceToStep, isOpen, type Rollout, withDecision } from './rollout.ts';
+import { advanceToStep, isInProgress, type Rollout, withDecision } from './rollout.ts';
 import { evaluateStep } from './verdict.ts';
 
 /** The current state of a feature flag's roll-out, according to the replicated log. */
@@ -17,7 +17,7 @@ export interface RolloutInput {
    * True if this host decides whether the feature flag's roll-out advances: it is the leader, and
    * it trusts the other hosts' measurements.
    */
-  readonly isJudge: boolean;
+  readonly isDecidingHost: boolean;
   readonly nowUs: number;
 }
 
@@ -40,14 +40,14 @@ export class RolloutCore {
     this.#self = self;
   }
 
-  step({ flag, revision, rollout, isJudge, nowUs }: RolloutInput): readonly RolloutEffect[] {
+  step({ flag, revision, rollout, isDecidingHost, nowUs }: RolloutInput): readonly RolloutEffect[] {
     const seenRevision = this.#firstSeenRevisions.get(flag) ?? { revision: 0, sinceUs: nowUs };
     if (seenRevision.revision !== revision) {
       this.#firstSeenRevisions.set(flag, { revision, sinceUs: nowUs });
       return [{ type: 'audit' }];
     }
     const next =
-      isJudge && rollout !== null
+      isDecidingHost && rollout !== null
         ? this.#nextRolloutState(rollout, nowUs - seenRevision.sinceUs)
         : null;
     return next === null ? [] : [{ type: 'propose', rollout: next }];
@@ -58,10 +58,10 @@ export class RolloutCore {
    * or null for no change. A paused roll-out does not advance, but can still be rolled back.
    */
   #nextRolloutState(rollout: Rollout, soakedUs: number): Rollout | null {
-    if (!isOpen(rollout)) return null;
-    const { outcome, isUrgent, reason } = evaluateStep(rollout.moves, rollout.terms);
-    const isDue = rollout.phase === 'soaking' && soakedUs >= rollout.terms.soakMs * 1000;
-    if (!isDue && !isUrgent) return null;
+    if (!isInProgress(rollout)) return null;
+    const { outcome, needsEarlyRollback, reason } = evaluateStep(rollout.moves, rollout.terms);
+    const hasSoaked = rollout.phase === 'soaking' && soakedUs >= rollout.terms.soakMs * 1000;
+    if (!hasSoaked && !needsEarlyRollback) return null;
     if (outcome === 'good') return advanceToStep(rollout, rollout.step + 1, this.#self, reason);
     return withDecision(rollout, outcome === 'bad' ? 'rolledBack' : 'paused', this.#self, reason);
   }

@@ -1,9 +1,9 @@
 /** Computes the value of a feature flag on one host. */
 import type { Flag, FlagRule, FlagValue } from '../../ports/rollout.ts';
-import { BUCKETS, bucketOf } from './buckets.ts';
+import { BUCKET_COUNT, bucketOf } from './buckets.ts';
 import { includesHost, type Rollout } from './rollout.ts';
 
-export function evaluate(
+export function evaluateFlag(
   flag: Flag,
   host: string,
   rule: FlagRule,
@@ -14,5 +14,5 @@ export function evaluate(
   if (rule.allow?.includes(host)) return { value: true, reason: 'TARGETING_MATCH' };
   if (rollout !== null) return { value: includesHost(rollout, host), reason: 'SPLIT' };
   if (rule.percent === undefined) return { value: true, reason: 'DEFAULT' };
-  return { value: bucketOf(flag, host) < (rule.percent / 100) * BUCKETS, reason: 'SPLIT' };
+  return { value: bucketOf(flag, host) < (rule.percent / 100) * BUCKET_COUNT, reason: 'SPLIT' };
 }

@@ -62,16 +62,25 @@ export function applyOrder(
 function start({ order, operator, hosts }: OperatorOrder): Rollout {
   const { flag } = order;
   const parameters = { ...DEFAULT_PARAMETERS, ...('terms' in order && order.terms) };
-  const cuts = parameters.steps.map((percent) => bucketThresholdFor(flag, hosts, percent));
+  const bucketThresholds = parameters.steps.map((percent) =>
+    bucketThresholdFor(flag, hosts, percent),
+  );
   const blank = { step: 0, phase: 'soaking', decisions: [], moves: [] } as const;
-  return advanceToStep({ flag, terms: parameters, cuts, ...blank }, 0, operator, 'start');
+  return advanceToStep(
+    { flag, terms: parameters, cuts: bucketThresholds, ...blank },
+    0,
+    operator,
+    'start',
+  );
 }
 
 function wrongPhaseError({ type, flag }: RolloutOrder, phase: Phase): DwcpError {
   const state =
     phase === 'cleared' ? `${flag} has no roll-out` : `the roll-out of ${flag} is ${phase}`;
-  const possible = Object.entries(ALLOWED_PHASES).filter(([, phases]) => phases.includes(phase));
+  const allowedCommands = Object.entries(ALLOWED_PHASES).filter(([, phases]) =>
+    phases.includes(phase),
+  );
   return new DwcpError('ERR_DWCP_USAGE', `cannot ${type}: ${state}`, {
-    hint: `The "dwcp rollout" commands allowed for this feature flag now are: ${possible.map(([name]) => name).join(', ')}.`,
+    hint: `The "dwcp rollout" commands allowed for this feature flag now are: ${allowedCommands.map(([name]) => name).join(', ')}.`,
   });
 }

@@ -6,7 +6,7 @@ import type { Flag, RolloutDecision, RolloutPhase, RolloutTerms } from '../../po
 import { bucketOf } from './buckets.ts';
 
 /** The most migrations sampled with the flag on, and likewise with it off. */
-export const MIGRATIONS_MAX = 250;
+export const SAMPLES_PER_ARM_MAX = 250;
 export const DECISIONS_MAX = 32;
 
 export interface Rollout {
@@ -32,15 +32,15 @@ export interface MigrationObservation {
   readonly msPerGib: number | null;
 }
 
-export function isOpen({ phase }: Rollout): boolean {
+export function isInProgress({ phase }: Rollout): boolean {
   return phase === 'soaking' || phase === 'paused';
 }
 
 function isRolledBack(rollout: Rollout): boolean {
-  return !isOpen(rollout) && rollout.phase !== 'completed';
+  return !isInProgress(rollout) && rollout.phase !== 'completed';
 }
 
-export function percentOf(rollout: Rollout): number {
+export function enabledPercentOf(rollout: Rollout): number {
   return isRolledBack(rollout) ? 0 : (rollout.terms.steps[rollout.step] ?? 0);
 }
 
@@ -55,11 +55,11 @@ export function withDecision(
   reason: string,
 ): Rollout {
   const next = { ...rollout, phase };
-  const decisions = [...rollout.decisions, { by, phase, percent: percentOf(next), reason }];
+  const decisions = [...rollout.decisions, { by, phase, percent: enabledPercentOf(next), reason }];
   return {
     ...next,
     decisions: decisions.slice(-DECISIONS_MAX),
-    moves: isOpen(next) ? next.moves : [],
+    moves: isInProgress(next) ? next.moves : [],
   };
 }
 
@@ -73,13 +73,13 @@ export function advanceToStep(rollout: Rollout, step: number, by: string, reason
 }
 
 /**
- * Adds migration results to the roll-out, keeping at most `MIGRATIONS_MAX` each with the flag on and
+ * Adds migration results to the roll-out, keeping at most `SAMPLES_PER_ARM_MAX` each with the flag on and
  * off. Ids are random, so keeping the lowest gives an unbiased sample that all hosts agree on.
  */
 export function withMigrations(rollout: Rollout, more: readonly MigrationObservation[]): Rollout {
   const byId = new Map([...more, ...rollout.moves].map((migration) => [migration.id, migration]));
   const sorted = [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   const arm = (isOn: boolean) =>
-    sorted.filter((migration) => migration.isOn === isOn).slice(0, MIGRATIONS_MAX);
+    sorted.filter((migration) => migration.isOn === isOn).slice(0, SAMPLES_PER_ARM_MAX);
   return { ...rollout, moves: [...arm(true), ...arm(false)] };
 }

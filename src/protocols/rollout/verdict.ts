@@ -21,14 +21,14 @@ export interface Verdict {
   /**
    * The result is so clearly bad that the step should be rolled back before its soak period ends.
    */
-  readonly isUrgent: boolean;
+  readonly needsEarlyRollback: boolean;
   readonly reason: string;
 }
 
-interface Arm {
+interface ExperimentArm {
   readonly count: number;
   readonly failed: number;
-  readonly times: readonly number[];
+  readonly msPerGibSamples: readonly number[];
 }
 
 export function evaluateStep(
@@ -39,8 +39,8 @@ export function evaluateStep(
   const [on, off] = [armOf(migrations, true), armOf(migrations, false)];
   const verdict = (outcome: Verdict['outcome'], finding: string, score = 0): Verdict => ({
     outcome,
-    isUrgent: score > Z_EARLY_ROLLBACK,
-    reason: `${finding} (on: ${describe(on)}; off: ${describe(off)})`,
+    needsEarlyRollback: score > Z_EARLY_ROLLBACK,
+    reason: `${finding} (on: ${describeArm(on)}; off: ${describeArm(off)})`,
   });
   if (Math.min(on.count, off.count) < minMoves) {
     return verdict(
@@ -48,40 +48,47 @@ export function evaluateStep(
       `too few samples: needs ${minMoves} migrations each with the flag on and off`,
     );
   }
-  const excess = on.failed / on.count - off.failed / off.count - FAILURE_RATE_MARGIN;
-  const failing = excess / failureDeviation(on, off);
-  const slower = rankScore(
-    on.times,
-    off.times.map((ms) => (ms * (100 + tolerancePercent)) / 100),
+  const excessFailureRate = on.failed / on.count - off.failed / off.count - FAILURE_RATE_MARGIN;
+  const failureZScore = excessFailureRate / failureRateStandardError(on, off);
+  const slowdownZScore = mannWhitneyZScore(
+    on.msPerGibSamples,
+    off.msPerGibSamples.map((ms) => (ms * (100 + tolerancePercent)) / 100),
   );
-  if (failing > Math.max(Z_SIGNIFICANT, slower))
-    return verdict('bad', 'more migrations fail', failing);
-  if (slower > Z_SIGNIFICANT) return verdict('bad', `over ${tolerancePercent} % slower`, slower);
-  if (slower < -Z_SIGNIFICANT && excess <= 0)
+  if (failureZScore > Math.max(Z_SIGNIFICANT, slowdownZScore))
+    return verdict('bad', 'more migrations fail', failureZScore);
+  if (slowdownZScore > Z_SIGNIFICANT)
+    return verdict('bad', `over ${tolerancePercent} % slower`, slowdownZScore);
+  if (slowdownZScore < -Z_SIGNIFICANT && excessFailureRate <= 0)
     return verdict('good', `at most ${tolerancePercent} % slower`);
   return verdict('unclear', 'too close to tell');
 }
 
-function armOf(migrations: readonly MigrationObservation[], isOn: boolean): Arm {
-  const own = migrations.filter((migration) => migration.isOn === isOn);
-  const times = own.flatMap(({ msPerGib }) => msPerGib ?? []);
-  return { count: own.length, failed: own.length - times.length, times };
+function armOf(migrations: readonly MigrationObservation[], isOn: boolean): ExperimentArm {
+  const armMigrations = migrations.filter((migration) => migration.isOn === isOn);
+  const times = armMigrations.flatMap(({ msPerGib }) => msPerGib ?? []);
+  return {
+    count: armMigrations.length,
+    failed: armMigrations.length - times.length,
+    msPerGibSamples: times,
+  };
 }
 
-function describe({ count, failed, times }: Arm): string {
+function describeArm({ count, failed, msPerGibSamples }: ExperimentArm): string {
   const medianText =
-    times.length === 0 ? '' : `, median ${(median(times) / 1000).toFixed(2)} s/GiB`;
+    msPerGibSamples.length === 0
+      ? ''
+      : `, median ${(median(msPerGibSamples) / 1000).toFixed(2)} s/GiB`;
   return `${count} migrations, ${failed} failed${medianText}`;
 }
 
 /** The pooled standard error of the difference between the two failure rates. */
-function failureDeviation(on: Arm, off: Arm): number {
+function failureRateStandardError(on: ExperimentArm, off: ExperimentArm): number {
   const share = (on.failed + off.failed) / (on.count + off.count);
   return Math.sqrt(share * (1 - share) * (1 / on.count + 1 / off.count));
 }
 
 /** The Mann-Whitney z-score, in standard deviations: positive when `a` tends to exceed `b`. */
-function rankScore(a: readonly number[], b: readonly number[]): number {
+function mannWhitneyZScore(a: readonly number[], b: readonly number[]): number {
   let lead = 0;
   for (const x of a) for (const y of b) lead += Math.sign(x - y) / 2;
   return lead === 0 ? 0 : lead / Math.sqrt((a.length * b.length * (a.length + b.length + 1)) / 12);

@@ -19,15 +19,15 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export class Stream {
   readonly end: StreamEnd;
-  readonly opening: OpenRequest;
+  readonly openRequest: OpenRequest;
   readonly phase: Phases<Phase>;
   /** When the stream fails unless its link comes up. Null while the link is up. */
-  deadlineUs: number | null = null;
+  linkDeadlineUs: number | null = null;
   sizeBytes = 0;
 
   constructor(end: StreamEnd, { name, header }: OpenRequest) {
     this.end = end;
-    this.opening = header === undefined ? { name } : { name, header };
+    this.openRequest = header === undefined ? { name } : { name, header };
     this.phase = new Phases('a stream', TRANSITIONS, end.side === 'writer' ? 'waiting' : 'reading');
   }
 
@@ -37,7 +37,7 @@ export class Stream {
     switch (this.phase.current) {
       case 'waiting':
       case 'opening':
-        return { id, type: 'opening', ...this.opening };
+        return { id, type: 'opening', ...this.openRequest };
       case 'writing':
         return { id, type: 'writing' };
       case 'ended':

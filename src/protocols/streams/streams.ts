@@ -16,7 +16,7 @@ import {
   streamError,
   unreachableFailure,
 } from './failures.ts';
-import { Results } from './results.ts';
+import { RecentStreamResults } from './results.ts';
 import { Stream } from './stream.ts';
 import {
   keyOf,
@@ -41,9 +41,9 @@ export interface StreamsOptions {
 export class StreamsCore {
   readonly #options: StreamsOptions;
   readonly #streams = new Map<string, Stream>();
-  readonly #results = new Results();
+  readonly #results = new RecentStreamResults();
   /** The links that are up, each with the reason why its peer takes no streams, or null. */
-  readonly #links = new Map<string, DwcpError | null>();
+  readonly #refusalByLinkedPeer = new Map<string, DwcpError | null>();
   #effects: StreamsEffect[] = [];
   #nowUs = 0;
   #isBeatScheduled = false;
@@ -67,11 +67,11 @@ export class StreamsCore {
   #handleInput(input: StreamsInput): void {
     switch (input.type) {
       case 'linkUp':
-        this.#links.set(input.peer, input.refusal);
+        this.#refusalByLinkedPeer.set(input.peer, input.refusal);
         for (const stream of this.#streamsWith(input.peer)) this.#resume(stream);
         return;
       case 'linkDown':
-        if (!this.#links.delete(input.peer)) return;
+        if (!this.#refusalByLinkedPeer.delete(input.peer)) return;
         for (const stream of this.#streamsWith(input.peer)) {
           this.#awaitLink(stream, this.#options.graceMs);
         }
@@ -121,18 +121,18 @@ export class StreamsCore {
     if (refusal !== null) return this.#drop(stream, refusal, 'here');
     this.#streams.set(keyOf(stream.end), stream);
     this.#effects.push({ type: 'needLink', peer });
-    if (this.#links.has(peer)) this.#resume(stream);
+    if (this.#refusalByLinkedPeer.has(peer)) this.#resume(stream);
     else this.#awaitLink(stream, linkWaitMs);
   }
 
   #accept(stream: Stream): void {
-    const { end, opening } = stream;
-    const refusal = this.#options.hasHandler(opening.name)
+    const { end, openRequest } = stream;
+    const refusal = this.#options.hasHandler(openRequest.name)
       ? this.#refusal(end)
-      : this.#noHandlerFailure(opening);
+      : this.#noHandlerFailure(openRequest);
     if (refusal !== null) return this.#sendResult(end, refusal);
     this.#streams.set(keyOf(end), stream);
-    this.#effects.push({ type: 'read', end, ...opening });
+    this.#effects.push({ type: 'read', end, ...openRequest });
     this.#announce(stream);
   }
 
@@ -152,7 +152,7 @@ export class StreamsCore {
   }
 
   #onMessage(peer: string, message: StreamMessage): void {
-    if (!this.#links.has(peer)) return;
+    if (!this.#refusalByLinkedPeer.has(peer)) return;
     const { id, type } = message;
     if (type === 'reading' || type === 'succeeded' || type === 'failed') {
       this.#onReaderState({ peer, side: 'writer', id }, message);
@@ -167,13 +167,16 @@ export class StreamsCore {
       if (state.type === 'reading') this.#sendResult(end, this.#forgottenStreamFailure());
     } else if (state.type === 'failed') {
       const { code, sawHeader } = state.failure;
-      const isOlder =
-        code === 'ERR_DWCP_NO_HANDLER' && stream.opening.header !== undefined && !sawHeader;
-      if (isOlder) this.#remove(stream, headerUnsupportedError(end.peer));
+      const lacksHeaderSupport =
+        code === 'ERR_DWCP_NO_HANDLER' && stream.openRequest.header !== undefined && !sawHeader;
+      if (lacksHeaderSupport) this.#remove(stream, headerUnsupportedError(end.peer));
       else this.#drop(stream, state.failure, 'peer');
     } else if (state.type === 'succeeded') {
-      const early = failure('ERR_DWCP_PROTOCOL', `${end.peer} reported success before the end`);
-      this.#drop(stream, stream.phase.is('ended') ? null : early, 'peer');
+      const earlySuccessFailure = failure(
+        'ERR_DWCP_PROTOCOL',
+        `${end.peer} reported success before the end`,
+      );
+      this.#drop(stream, stream.phase.is('ended') ? null : earlySuccessFailure, 'peer');
     } else if (stream.phase.is('opening')) {
       stream.phase.enter('writing');
       this.#effects.push({ type: 'write', end });
@@ -207,24 +210,24 @@ export class StreamsCore {
   }
 
   #resume(stream: Stream): void {
-    const error = this.#links.get(stream.end.peer) ?? null;
+    const error = this.#refusalByLinkedPeer.get(stream.end.peer) ?? null;
     if (error !== null) return this.#remove(stream, error);
-    stream.deadlineUs = null;
+    stream.linkDeadlineUs = null;
     if (stream.phase.is('waiting')) stream.phase.enter('opening');
     this.#announce(stream);
   }
 
   #awaitLink(stream: Stream, waitMs: number): void {
-    stream.deadlineUs = this.#nowUs + waitMs * 1000;
+    stream.linkDeadlineUs = this.#nowUs + waitMs * 1000;
     this.#checkDeadline(stream);
   }
 
   #checkDeadline(stream: Stream): void {
-    if (stream.deadlineUs === null) return;
+    if (stream.linkDeadlineUs === null) return;
     const { self, graceMs, isMember } = this.#options;
     if (!isMember(stream.end.peer))
       return this.#close(stream, this.#unknownPeerFailure(stream.end.peer));
-    if (this.#nowUs < stream.deadlineUs) return;
+    if (this.#nowUs < stream.linkDeadlineUs) return;
     const why = stream.phase.is('waiting')
       ? 'did not come up in time'
       : `stayed down for ${graceMs} ms (resumeGraceMs)`;
@@ -239,14 +242,14 @@ export class StreamsCore {
 
   /** Closes this end only, because the other has closed or never opened. */
   #drop(stream: Stream, cause: Failure | null, origin: 'here' | 'peer'): void {
-    const { end, opening } = stream;
+    const { end, openRequest } = stream;
     const { self } = this.#options;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
     // Whatever went wrong at the peer, even a stop, a new stream may find it fixed.
     const isRetryable = origin === 'peer' || !this.#isPermanent(cause);
     this.#remove(
       stream,
-      cause && streamError({ name: opening.name, from, to }, cause, isRetryable),
+      cause && streamError({ name: openRequest.name, from, to }, cause, isRetryable),
     );
   }
 
@@ -275,7 +278,7 @@ export class StreamsCore {
   }
 
   #send(peer: string, message: StreamMessage): void {
-    if (this.#links.has(peer)) this.#effects.push({ type: 'send', peer, message });
+    if (this.#refusalByLinkedPeer.has(peer)) this.#effects.push({ type: 'send', peer, message });
   }
 
   #streamsWith(peer: string): Stream[] {

@@ -2,7 +2,7 @@
  * Holds the latest signed resource report ("record") of each host. It also keeps checksums over
  * buckets of hosts, which two hosts compare to find the records on which they differ.
  */
-import { countHash, nameHash } from '../membership/name-hash.ts';
+import { hashNameAndCount, nameHash } from '../membership/name-hash.ts';
 
 /**
  * Identifies one version of a host's resource report. Only that host writes it, so the higher
@@ -31,7 +31,11 @@ interface Row {
 
 const encoder = new TextEncoder();
 
-export function recordText({ host, version, body }: Omit<SignedRecord, 'proof'>): Uint8Array {
+export function recordBytesToSign({
+  host,
+  version,
+  body,
+}: Omit<SignedRecord, 'proof'>): Uint8Array {
   const head = encoder.encode(`dwcp-record-1\n${host}\n${version}\n`);
   const text = new Uint8Array(head.length + body.length);
   text.set(head);
@@ -45,7 +49,7 @@ export class RecordTable {
    * The per-bucket checksums, updated on every change. They are recomputed only when a different
    * bucket count is requested, which is rare because all hosts normally use the same.
    */
-  #sums: number[] = [0];
+  #bucketChecksums: number[] = [0];
 
   get(host: string): LocalRecord | null {
     return this.#rows.get(host)?.record ?? null;
@@ -57,11 +61,11 @@ export class RecordTable {
 
   set(record: LocalRecord): void {
     const { host, version } = record;
-    const before = this.#rows.get(host);
-    const place = before?.hostHash ?? nameHash(host, 0) >>> 2;
-    const fingerprint = countHash(host, version) | 0;
-    this.#rows.set(host, { record, hostHash: place, fingerprint });
-    this.#addToSum(place, fingerprint - (before?.fingerprint ?? 0));
+    const previousRow = this.#rows.get(host);
+    const hostHash = previousRow?.hostHash ?? nameHash(host, 0) >>> 2;
+    const fingerprint = hashNameAndCount(host, version) | 0;
+    this.#rows.set(host, { record, hostHash: hostHash, fingerprint });
+    this.#addToSum(hostHash, fingerprint - (previousRow?.fingerprint ?? 0));
   }
 
   keepOnly(isKept: (host: string) => boolean): void {
@@ -74,17 +78,17 @@ export class RecordTable {
 
   /** One checksum per bucket. A host's bucket is determined by the hash of its name. */
   digest(bucketCount: number): readonly number[] {
-    if (this.#sums.length !== bucketCount) {
-      this.#sums = new Array<number>(bucketCount).fill(0);
+    if (this.#bucketChecksums.length !== bucketCount) {
+      this.#bucketChecksums = new Array<number>(bucketCount).fill(0);
       for (const { hostHash, fingerprint } of this.#rows.values())
         this.#addToSum(hostHash, fingerprint);
     }
-    return [...this.#sums];
+    return [...this.#bucketChecksums];
   }
 
-  #addToSum(place: number, amount: number): void {
-    const bucket = place % this.#sums.length;
-    this.#sums[bucket] = ((this.#sums[bucket] ?? 0) + amount) | 0;
+  #addToSum(hostHash: number, amount: number): void {
+    const bucket = hostHash % this.#bucketChecksums.length;
+    this.#bucketChecksums[bucket] = ((this.#bucketChecksums[bucket] ?? 0) + amount) | 0;
   }
 
   recordsInBuckets(buckets: readonly number[], bucketCount: number): readonly LocalRecord[] {

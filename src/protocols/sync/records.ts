@@ -11,7 +11,7 @@
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
-import { type LocalRecord, RecordTable, recordText } from './record-table.ts';
+import { type LocalRecord, RecordTable, recordBytesToSign } from './record-table.ts';
 import type {
   RecordEffect,
   RecordInput,
@@ -30,16 +30,16 @@ export interface RecordsOptions {
 /**
  * The time between two rounds of anti-entropy, in which a host compares its table with a peer's.
  */
-export const ROUND_US = 2_000_000;
+export const GOSSIP_ROUND_INTERVAL_US = 2_000_000;
 /** The most records per message, because their signatures are verified in one event loop turn. */
-export const RECORDS_MAX = 64;
+export const RECORDS_PER_MESSAGE_MAX = 64;
 export const BUCKETS_MAX = 1_024;
 
 const VERSIONS_PER_BOOT = 2 ** 28;
 const RENEWAL_MIN_US = 10_000_000;
 const RENEWAL_PER_HOST_US = 1_000_000;
 const UPDATES_PER_RENEWAL = 10;
-const STALE_RENEWALS = 3;
+const RENEWALS_UNTIL_STALE = 3;
 /**
  * How many peers a host sends its new status report to at once, without waiting for the periodic
  * exchange.
@@ -50,7 +50,7 @@ const PUSH_FAN_OUT_MAX = 12;
  * How often a host republishes its status report. The interval grows with the cluster, so that each
  * host receives about one report per second when nothing changes.
  */
-function renewalUs(hosts: number): number {
+function renewalIntervalUs(hosts: number): number {
   return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);
 }
 
@@ -59,7 +59,7 @@ export function predatesBoot({ version }: LocalRecord, bootCount: number): boole
   return version < bootCount * VERSIONS_PER_BOOT;
 }
 
-export class Records {
+export class HostRecordGossip {
   readonly #options: RecordsOptions;
   readonly #table = new RecordTable();
   #hosts: ReadonlySet<string> = new Set();
@@ -82,7 +82,7 @@ export class Records {
   }
 
   isStale({ writtenUs }: LocalRecord, nowUs: number): boolean {
-    return nowUs - writtenUs > STALE_RENEWALS * renewalUs(this.#hosts.size);
+    return nowUs - writtenUs > RENEWALS_UNTIL_STALE * renewalIntervalUs(this.#hosts.size);
   }
 
   step(input: RecordInput & { readonly nowUs: number }): readonly RecordEffect[] {
@@ -114,7 +114,7 @@ export class Records {
       this.#renewalFraction,
       isSignificantChange ? 1 / UPDATES_PER_RENEWAL : 1,
     );
-    return this.#nowUs - ownRecord.writtenUs >= share * renewalUs(this.#hosts.size);
+    return this.#nowUs - ownRecord.writtenUs >= share * renewalIntervalUs(this.#hosts.size);
   }
 
   #write(body: Uint8Array): readonly RecordEffect[] {
@@ -124,7 +124,7 @@ export class Records {
     const unsignedRecord = { host, version: this.#version, body };
     const record = {
       ...unsignedRecord,
-      proof: notary.sign(recordText(unsignedRecord)),
+      proof: notary.sign(recordBytesToSign(unsignedRecord)),
       writtenUs: this.#nowUs,
     };
     this.#table.set(record);
@@ -159,13 +159,13 @@ export class Records {
         const newer = this.#table
           .recordsInBuckets(buckets, bucketCount)
           .filter(({ host, version }) => version > (peerVersions.get(host) ?? 0));
-        const lacking = versions.filter(
+        const missingVersions = versions.filter(
           (each) => this.#hosts.has(each.host) && this.#table.isNewer(each),
         );
         return this.#sendRecords(
           from,
           newer,
-          lacking.map(({ host }) => host),
+          missingVersions.map(({ host }) => host),
         );
       }
       case 'records': {
@@ -196,7 +196,7 @@ export class Records {
   ): readonly RecordEffect[] {
     if (localRecords.length === 0 && wanted.length === 0) return [];
     const records = localRecords
-      .slice(0, RECORDS_MAX)
+      .slice(0, RECORDS_PER_MESSAGE_MAX)
       .map(({ host, version, body, proof, writtenUs }) => {
         return { host, version, body, proof, ageMs: Math.ceil((this.#nowUs - writtenUs) / 1_000) };
       });
@@ -204,7 +204,7 @@ export class Records {
       {
         type: 'send',
         to,
-        message: { type: 'records', records, wanted: wanted.slice(0, RECORDS_MAX) },
+        message: { type: 'records', records, wanted: wanted.slice(0, RECORDS_PER_MESSAGE_MAX) },
       },
     ];
   }
@@ -213,7 +213,7 @@ export class Records {
     const { self, notary } = this.#options;
     const { host, version, body, proof, ageMs } = record;
     if (!this.#hosts.has(host) || !this.#table.isNewer(record)) return [];
-    if (!notary.isSignedBy(host, recordText(record), proof))
+    if (!notary.isSignedBy(host, recordBytesToSign(record), proof))
       return [{ type: 'forged', from, host }];
     // A peer has a newer record of this host than we do, written before our disk was replaced. Do
     // not store it, but make sure that our next version is higher.

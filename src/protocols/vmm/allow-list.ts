@@ -17,6 +17,6 @@ export function refusal(vm: string, what: string, remedy: string): DwcpError {
 }
 
 /** `key` is the setting that lists the allowed paths. */
-export function pathRefusal(vm: string, path: string, key: string): DwcpError {
+export function pathNotAllowedError(vm: string, path: string, key: string): DwcpError {
   return refusal(vm, `the path ${path}`, `add it or its directory to ${key}`);
 }

@@ -47,7 +47,7 @@ const REASON_LENGTH_MAX = 200;
  * Encodes the destination's answer that tells the source how memory may be sent. The answer's
  * `disks` key is not written here: the disk migration code adds and validates it.
  */
-export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndpoint {
+export function encodeQemuEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndpoint {
   if (memory.path === 'direct') {
     const { isEmpty, holdsPages, isStarting } = memory;
     const flags = { ...(holdsPages ? { holdsPages } : {}), ...(isStarting ? { isStarting } : {}) };
@@ -66,9 +66,9 @@ export function writeEndpoint({ memory, keptDisks }: QemuEndpoint): IncomingEndp
  * Decodes the destination's answer, and never throws. A value of the wrong type counts as absent,
  * which always means the slower and safe choice.
  */
-export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
+export function decodeQemuEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
   const { memory, isEmpty, holdsPages, takesPages, stagingBytes, reason, ticket } = endpoint;
-  const keptDisks = textsOf(endpoint['keptDisks']);
+  const keptDisks = stringPropertiesOf(endpoint['keptDisks']);
   if (memory === 'direct') {
     const offer = { isEmpty: isEmpty === true, holdsPages: holdsPages === true };
     return { memory: { path: 'direct', ...offer }, keptDisks };
@@ -76,7 +76,7 @@ export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
   const offer = {
     takesPages: takesPages === true,
     ...(Number.isSafeInteger(stagingBytes) ? { stagingBytes: Number(stagingBytes) } : {}),
-    reason: typeof reason === 'string' && isPlainText(reason) ? reason : null,
+    reason: typeof reason === 'string' && isShortPrintableAscii(reason) ? reason : null,
     ...(typeof ticket === 'number' && ticket === ticket >>> 0 ? { ticket } : {}),
   };
   return { memory: { path: 'stream', ...offer }, keptDisks };
@@ -86,11 +86,11 @@ export function readEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
  * Accepts only short printable ASCII, because a peer's reason may be printed on an operator's
  * terminal.
  */
-function isPlainText(text: string): boolean {
+function isShortPrintableAscii(text: string): boolean {
   return text.length <= REASON_LENGTH_MAX && /^[ -~]+$/.test(text);
 }
 
-function textsOf(value: unknown): Readonly<Record<string, string>> {
+function stringPropertiesOf(value: unknown): Readonly<Record<string, string>> {
   if (typeof value !== 'object' || value === null) return {};
   return Object.fromEntries(Object.entries(value).filter(([, text]) => typeof text === 'string'));
 }

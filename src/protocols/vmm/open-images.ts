@@ -1,62 +1,64 @@
 /** The writable images of a running VM, from QEMU's answer to `query-block`. */
 
 import type { OpenImage } from '../../ports/ownership/history.ts';
-import type { ImagePlaces } from '../../ports/vmm/disk-images.ts';
+import type { ImagePathContext } from '../../ports/vmm/disk-images.ts';
 import { readJson } from '../../util/input/json.ts';
 import { type Fields, fieldsOf, listOf } from './answers.ts';
-import { FILTERS, imageFile } from './disks/image-names.ts';
+import { FILTER_DRIVERS, imageFile } from './disks/image-names.ts';
 
 /** Matches the temporary overlay of `snapshot=on`, whose writes are meant to be lost. */
-export const TEMPORARY_OVERLAY: RegExp = /\/vl\.\w{6}$/;
+export const TEMPORARY_OVERLAY_PATTERN: RegExp = /\/vl\.\w{6}$/;
 /**
  * The options of an image that can be reopened from its file name and format alone. Any other
  * option, such as a secret or a custom backing file, rules that out.
  */
-const PLAIN_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'filename', 'size']);
+const PLAIN_IMAGE_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'filename', 'size']);
 
 /** The TPM among a VM's images. No drive of QEMU's has a space in its name. */
 export const TPM_DRIVE = 'TPM state';
 
-export function openImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] {
+export function parseOpenImages(answer: unknown, places: ImagePathContext): readonly OpenImage[] {
   const { tpmDirectory: file, sharedFiles } = places;
-  const disks = diskImages(answer, places);
+  const disks = parseWritableDiskImages(answer, places);
   if (!file) return disks;
   const tpm = { drive: TPM_DRIVE, file, format: '', backingFiles: [] };
   return [...disks, { ...tpm, isShared: sharedFiles.has(file) }];
 }
 
-function diskImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] {
+function parseWritableDiskImages(answer: unknown, places: ImagePathContext): readonly OpenImage[] {
   return listOf(answer).flatMap((block) => {
     const inserted = fieldsOf(block['inserted']);
-    const [top, ...backing] = chainOf(inserted['image']);
+    const [top, ...backing] = chainWithoutFilters(inserted['image']);
     if (top === undefined || inserted['ro'] !== false) return [];
-    const { name, isPlain } = nameOf(top);
-    if (TEMPORARY_OVERLAY.test(name)) return [];
+    const { name, isPlain } = parseImageName(top);
+    if (TEMPORARY_OVERLAY_PATTERN.test(name)) return [];
     const file = places.resolve(name);
     return {
       drive: String(block['device'] || block['qdev']),
       file,
       format: isPlain ? String(top['format']) : '',
-      backingFiles: backing.map((image) => places.resolve(nameOf(image).name)),
+      backingFiles: backing.map((image) => places.resolve(parseImageName(image).name)),
       isShared: places.sharedFiles.has(file),
     };
   });
 }
 
 /** QEMU lists a filter as if it were an image, with the real image as its backing file. */
-function chainOf(top: unknown): readonly Fields[] {
+function chainWithoutFilters(top: unknown): readonly Fields[] {
   const chain = followLinkedList(top, 'backing-image');
-  return chain.filter((image, at) => !FILTERS.has(image['format']) || at === chain.length - 1);
+  return chain.filter(
+    (image, at) => !FILTER_DRIVERS.has(image['format']) || at === chain.length - 1,
+  );
 }
 
 /** QEMU names an image by its options in JSON when a file name cannot express them. */
-function nameOf(image: Fields): { readonly name: string; readonly isPlain: boolean } {
+function parseImageName(image: Fields): { readonly name: string; readonly isPlain: boolean } {
   const name = String(image['filename']);
   if (!name.startsWith('json:'))
     return { name: imageFile(name), isPlain: imageFile(name) === name };
-  let isPlain = !FILTERS.has(image['format']);
+  let isPlain = !FILTER_DRIVERS.has(image['format']);
   for (const node of followLinkedList(readJson(name.slice(5)), 'file')) {
-    isPlain &&= Object.keys(node).every((key) => PLAIN_OPTIONS.has(key));
+    isPlain &&= Object.keys(node).every((key) => PLAIN_IMAGE_OPTIONS.has(key));
     if (typeof node['filename'] === 'string') return { name: node['filename'], isPlain };
   }
   return { name: imageFile(name), isPlain: false };

@@ -12,15 +12,15 @@ import { DwcpError } from '../../util/errors.ts';
 
 export interface ReturnPathStep {
   /** The complete messages to pass on to the source, in order; may be empty. */
-  readonly forward: Uint8Array;
+  readonly bytesToForward: Uint8Array;
   /**
    * QEMU has reported that the VM is loaded (message SHUT with status 0), in this step or earlier.
    */
-  readonly loaded: boolean;
+  readonly isVmLoaded: boolean;
   /**
    * The error status of a SHUT message, with which QEMU reports a failed load; null if none came.
    */
-  readonly failure: number | null;
+  readonly failureStatus: number | null;
 }
 
 const HEADER_BYTES = 4;
@@ -31,7 +31,7 @@ const RECV_BITMAP = 5;
  * The minimum and maximum data length of each message type, from QEMU 10's `rp_cmd_args`. The only
  * variable part is a RAM block name of up to 255 bytes.
  */
-const LENGTH_BYTES: ReadonlyMap<number, readonly [number, number]> = new Map([
+const LENGTH_RANGE_BY_TYPE: ReadonlyMap<number, readonly [number, number]> = new Map([
   [SHUT, [4, 4]],
   [PONG, [4, 4]],
   [3, [13, 13 + 255]], // REQ_PAGES_ID
@@ -44,18 +44,21 @@ const LENGTH_BYTES: ReadonlyMap<number, readonly [number, number]> = new Map([
  * dwcp's own message, which no QEMU sends or gets: the destination QEMU died with its pages, so the
  * source must start over. It travels alone, and only to a source that sends pages separately.
  */
-export const START_OVER: Uint8Array = Uint8Array.of(0xff, 0xff, 0, 0);
+export const START_OVER_MESSAGE: Uint8Array = Uint8Array.of(0xff, 0xff, 0, 0);
 
 export function isStartOver(bytes: Uint8Array): boolean {
-  return bytes.length === START_OVER.length && bytes.every((byte, at) => byte === START_OVER[at]);
+  return (
+    bytes.length === START_OVER_MESSAGE.length &&
+    bytes.every((byte, at) => byte === START_OVER_MESSAGE[at])
+  );
 }
 
-export class ReturnPath {
+export class ReturnPathFilter {
   /** The start of a message whose rest has not come: at most 271 bytes. */
   private incompleteMessage: Uint8Array = new Uint8Array(0);
-  private loaded = false;
-  private failure: number | null = null;
-  private isOpen = false;
+  private isVmLoaded = false;
+  private failureStatus: number | null = null;
+  private isLoadedMessageReleased = false;
   /** The highest ping answered. A replacement QEMU answers old pings again; those are dropped. */
   private lastPong = -1;
 
@@ -63,7 +66,7 @@ export class ReturnPath {
   push(bytes: Uint8Array): ReturnPathStep {
     const input = concatBytes(this.incompleteMessage, bytes);
     const view = new DataView(input.buffer, input.byteOffset, input.byteLength);
-    const passed: Uint8Array[] = [];
+    const forwardedMessages: Uint8Array[] = [];
     let at = 0;
     while (input.byteLength - at >= HEADER_BYTES) {
       const type = view.getUint16(at);
@@ -71,17 +74,19 @@ export class ReturnPath {
       checkHeader(type, length);
       const end = at + HEADER_BYTES + length;
       if (end > input.byteLength) break;
-      if (this.loaded) throw protocolError(`type ${type} after it reported that the VM is loaded`);
+      if (this.isVmLoaded)
+        throw protocolError(`type ${type} after it reported that the VM is loaded`);
       if (type === SHUT) this.shut(view.getUint32(at + HEADER_BYTES));
       const isNew = type !== PONG || this.isNewPong(view.getUint32(at + HEADER_BYTES));
-      if (isNew && (!this.loaded || this.isOpen)) passed.push(input.subarray(at, end));
+      if (isNew && (!this.isVmLoaded || this.isLoadedMessageReleased))
+        forwardedMessages.push(input.subarray(at, end));
       at = end;
     }
     this.incompleteMessage = input.slice(at);
     return {
-      forward: passed.reduce(concatBytes, new Uint8Array(0)),
-      loaded: this.loaded,
-      failure: this.failure,
+      bytesToForward: forwardedMessages.reduce(concatBytes, new Uint8Array(0)),
+      isVmLoaded: this.isVmLoaded,
+      failureStatus: this.failureStatus,
     };
   }
 
@@ -95,8 +100,8 @@ export class ReturnPath {
    * migration is committed. Returns that message if QEMU has already sent it.
    */
   releaseLoadedMessage(): Uint8Array {
-    const isWithheld = this.loaded && !this.isOpen;
-    this.isOpen = true;
+    const isWithheld = this.isVmLoaded && !this.isLoadedMessageReleased;
+    this.isLoadedMessageReleased = true;
     return isWithheld ? new Uint8Array([0, SHUT, 0, 4, 0, 0, 0, 0]) : new Uint8Array(0);
   }
 
@@ -107,13 +112,13 @@ export class ReturnPath {
   }
 
   private shut(value: number): void {
-    if (value === 0) this.loaded = true;
-    else this.failure = value;
+    if (value === 0) this.isVmLoaded = true;
+    else this.failureStatus = value;
   }
 }
 
 function checkHeader(type: number, length: number): void {
-  const bounds = LENGTH_BYTES.get(type);
+  const bounds = LENGTH_RANGE_BY_TYPE.get(type);
   if (bounds === undefined) {
     const name = type === RECV_BITMAP ? 'RECV_BITMAP (post-copy recovery)' : `unknown type ${type}`;
     throw protocolError(name);

@@ -1,5 +1,9 @@
 /** QEMU's migration capabilities and parameters. They outlast a migration, and `savevm` and `loadvm` obey them too. */
-import type { MigrationSettings, Parameter, QmpArguments } from '../../ports/vmm/process.ts';
+import type {
+  MigrationSettings,
+  QmpArguments,
+  QmpParameterValue,
+} from '../../ports/vmm/process.ts';
 import {
   command,
   type Dialogue,
@@ -24,7 +28,7 @@ export const ANNOUNCE_SELF_ARGUMENTS: QmpArguments = {
 };
 
 /** The capabilities that a dwcp migration may turn on. */
-export const OWN_CAPABILITIES = [
+export const MANAGED_CAPABILITIES = [
   'return-path',
   'events',
   'late-block-activate',
@@ -42,7 +46,7 @@ export const OWN_CAPABILITIES = [
 const NEUTRAL_PARAMETERS = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
 
 /** Every parameter that a migration by dwcp may set. Only these are restored. */
-export const OWN_PARAMETERS: ReadonlySet<string> = new Set([
+export const MANAGED_PARAMETERS: ReadonlySet<string> = new Set([
   ...Object.keys(NEUTRAL_PARAMETERS),
   ...['max-bandwidth', 'max-postcopy-bandwidth', 'downtime-limit', 'throttle-trigger-threshold'],
   ...['cpu-throttle-initial', 'cpu-throttle-increment', 'max-cpu-throttle'],
@@ -57,7 +61,7 @@ export interface MigrationFeatures {
    * dwcp has pages in flight that QEMU takes for delivered, or may give this stream up and begin
    * another. So QEMU should not finish it unasked.
    */
-  readonly timesSwitchover?: boolean;
+  readonly controlsSwitchover?: boolean;
   /** QEMU may throttle the vCPUs when we ask for it. */
   readonly mayThrottle?: boolean;
   /**
@@ -77,14 +81,14 @@ export interface MigrationFeatures {
   readonly mayPostcopy?: boolean;
 }
 
-export function* readSettings(): Dialogue<MigrationSettings> {
+export function* readMigrationSettings(): Dialogue<MigrationSettings> {
   const answers = yield* runCommands(
     command('query-migrate-capabilities'),
     command('query-migrate-parameters'),
   );
   const [capabilities, parameters] = answers as [
     readonly { capability: string; state: boolean }[],
-    Record<string, Parameter>,
+    Record<string, QmpParameterValue>,
   ];
   return {
     capabilities: Object.fromEntries(capabilities.map((each) => [each.capability, each.state])),
@@ -92,7 +96,9 @@ export function* readSettings(): Dialogue<MigrationSettings> {
   };
 }
 
-export function setCapabilities(wantedCapabilities: MigrationSettings['capabilities']): QmpCommand {
+export function setCapabilitiesCommand(
+  wantedCapabilities: MigrationSettings['capabilities'],
+): QmpCommand {
   const capabilities = Object.entries(wantedCapabilities).map(([capability, state]) => ({
     capability,
     state,
@@ -106,8 +112,8 @@ export function setCapabilities(wantedCapabilities: MigrationSettings['capabilit
  * needs no such wait, because it starts QEMU's migration only to pause the VM.
  */
 export function needsSwitchoverAck(features: MigrationFeatures): boolean {
-  const { timesSwitchover = false, hasDisks = false, isDirect = false } = features;
-  return !isDirect && (timesSwitchover || hasDisks);
+  const { controlsSwitchover = false, hasDisks = false, isDirect = false } = features;
+  return !isDirect && (controlsSwitchover || hasDisks);
 }
 
 /**
@@ -118,7 +124,7 @@ export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},
 ): Dialogue<void> {
-  yield* runCommands(...commandsToPrepare(yield* readSettings(), side, features));
+  yield* runCommands(...commandsToPrepare(yield* readMigrationSettings(), side, features));
 }
 
 /** The commands of `prepareMigration` for a QEMU whose settings are known. */
@@ -128,7 +134,7 @@ export function commandsToPrepare(
   features: MigrationFeatures,
 ): readonly QmpCommand[] {
   const { hasDisks = false, isDirect = false } = features;
-  const wantedCapabilities: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
+  const wantedCapabilities: Record<(typeof MANAGED_CAPABILITIES)[number], boolean | undefined> = {
     'return-path': true,
     events: true,
     // The destination locks its disks only when the VM runs, so after an abort the source can still
@@ -142,19 +148,21 @@ export function commandsToPrepare(
   };
   const states: Readonly<Record<string, boolean | undefined>> = {
     ...wantedCapabilities,
-    // dwcp's own bitmaps of copied disks must not migrate. `carryBitmaps` selects the operator's.
+    // dwcp's own bitmaps of copied disks must not migrate. `enableBitmapMigration` selects the operator's.
     'dirty-bitmaps': !hasDisks && currentSettings.capabilities['dirty-bitmaps'],
   };
   // QEMU takes about 10 ms to read the whole list, so only the changes are sent.
   const changes = Object.entries(currentSettings.capabilities).flatMap(([name, isOn]) =>
     isOn === (states[name] ?? false) ? [] : [[name, !isOn] as const],
   );
-  const isOther = (name: string, value: unknown) =>
+  const differsFromCurrent = (name: string, value: unknown) =>
     (currentSettings.parameters[name] ?? value) !== value;
-  const neutral = filterRecord<unknown>(NEUTRAL_PARAMETERS, isOther);
+  const parametersToReset = filterRecord<unknown>(NEUTRAL_PARAMETERS, differsFromCurrent);
   return [
-    setCapabilities(Object.fromEntries(changes)),
-    ...(Object.keys(neutral).length > 0 ? [command('migrate-set-parameters', neutral)] : []),
+    setCapabilitiesCommand(Object.fromEntries(changes)),
+    ...(Object.keys(parametersToReset).length > 0
+      ? [command('migrate-set-parameters', parametersToReset)]
+      : []),
   ];
 }
 
@@ -177,26 +185,28 @@ export function* throttleMigration(percent: number): Dialogue<void> {
  */
 export function* applySettings({ capabilities, parameters }: MigrationSettings): Dialogue<void> {
   // QEMU answers much faster than it reads, so only the changes are sent.
-  const currentSettings = yield* readSettings();
+  const currentSettings = yield* readMigrationSettings();
   const changed = filterRecord(
     parameters,
     (name, value) => value !== currentSettings.parameters[name],
   );
-  const [hasCapabilities, hasParameters] = yield* tryCommands(
-    setCapabilities(
+  const [capabilitiesAccepted, parametersAccepted] = yield* tryCommands(
+    setCapabilitiesCommand(
       filterRecord(capabilities, (name, isOn) => isOn !== currentSettings.capabilities[name]),
     ),
     command('migrate-set-parameters', changed),
   );
-  for (const [name, value] of hasParameters ? [] : Object.entries(changed)) {
+  for (const [name, value] of parametersAccepted ? [] : Object.entries(changed)) {
     yield* tryCommands(command('migrate-set-parameters', { [name]: value }));
   }
-  if (hasCapabilities) return;
+  if (capabilitiesAccepted) return;
   const names = Object.keys(capabilities);
-  yield* runCommands(setCapabilities(Object.fromEntries(names.map((name) => [name, false]))));
+  yield* runCommands(
+    setCapabilitiesCommand(Object.fromEntries(names.map((name) => [name, false]))),
+  );
   // QEMU lists a capability before those that depend on it.
   for (const name of names.filter((each) => capabilities[each])) {
-    yield* tryCommands(setCapabilities({ [name]: true }));
+    yield* tryCommands(setCapabilitiesCommand({ [name]: true }));
   }
 }
 

@@ -30,16 +30,16 @@ const PAUSED_BY_MIGRATION: ReadonlySet<string> = new Set(['finish-migrate', 'pos
 /** The run states after a `stop` from any client. `prelaunch` means that a reset followed. */
 const PAUSED_BY_COMMAND: ReadonlySet<string> = new Set(['paused', 'prelaunch']);
 /** A suspended VM counts as live, because `cont` leaves it asleep. */
-const LIVE: ReadonlySet<string> = new Set(['running', 'suspended']);
+const LIVE_RUN_STATES: ReadonlySet<string> = new Set(['running', 'suspended']);
 /** The run states that QEMU can leave for a switchover, and enter on arrival. In others it may abort. */
-const MIGRATABLE: ReadonlySet<string> = new Set([
-  ...LIVE,
+const MIGRATABLE_RUN_STATES: ReadonlySet<string> = new Set([
+  ...LIVE_RUN_STATES,
   ...PAUSED_BY_COMMAND,
   ...PAUSED_BY_MIGRATION,
   ...['shutdown', 'io-error', 'watchdog', 'guest-panicked'],
 ]);
 
-export function migrationInfo(answer: unknown): MigrationInfo {
+export function parseMigrationInfo(answer: unknown): MigrationInfo {
   const ram = field(answer, 'ram');
   const reasons = field(answer, 'blocked-reasons');
   const blocker = Array.isArray(reasons) ? reasons.join('; ').slice(0, BLOCKER_LENGTH_MAX) : '';
@@ -60,7 +60,7 @@ export function isMigrationOver({ status = 'none' }: { readonly status?: string 
 }
 
 /** The run state in an answer to `query-status`. */
-export function statusOf(answer: unknown): string {
+export function runStateOf(answer: unknown): string {
   return textField(answer, 'status') ?? 'unknown';
 }
 
@@ -70,12 +70,12 @@ export function mayBeRunning(answer: unknown): boolean {
 }
 
 export function isLive(status: string): boolean {
-  return LIVE.has(status);
+  return LIVE_RUN_STATES.has(status);
 }
 
 /** Null if a VM in this run state is known to survive a migration. */
 export function refusalOfRunState(vm: string, status: string): DwcpError | null {
-  if (MIGRATABLE.has(status)) return null;
+  if (MIGRATABLE_RUN_STATES.has(status)) return null;
   const what = `"${vm}" is paused in QEMU's run state "${status}", in which it cannot migrate safely`;
   const hint =
     status === 'restore-vm'

@@ -17,7 +17,7 @@ export interface Candidate {
   readonly isChosen: boolean;
 }
 
-const REFUSALS_SHOWN = 5;
+const SHOWN_REFUSALS_MAX = 5;
 
 export class HostSearch {
   readonly cluster: Cluster;
@@ -37,14 +37,14 @@ export class HostSearch {
 
   next(): Outcome<Candidate> {
     const avoided = [
-      ...(this.#preference.avoided ?? []),
+      ...(this.#preference.avoidedHosts ?? []),
       ...this.#refusals.keys(),
       ...this.#uncertainHosts,
     ];
     const best = chooseHost(
       this.#vm,
       this.cluster,
-      { ...this.#preference, avoided },
+      { ...this.#preference, avoidedHosts: avoided },
       this.#knowledge,
     );
     if (best.ok) return succeeded({ host: best.value, isChosen: false });
@@ -71,7 +71,7 @@ export class HostSearch {
     const [first] = this.#refusals.values();
     if (first === undefined) return null;
     const reasons = [...this.#refusals]
-      .slice(0, REFUSALS_SHOWN)
+      .slice(0, SHOWN_REFUSALS_MAX)
       .map(([host, { message }]) => `on ${host}: ${message}`);
     const what = `"${this.#vm.name}" cannot start ${reasons.join('; nor ')}`;
     return new DwcpError(first.code, what, first.hint === null ? {} : { hint: first.hint });

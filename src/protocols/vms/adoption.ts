@@ -79,7 +79,7 @@ export class Adopt {
   readonly #startVerdictFor: (entry: VmOwnership) => StartVerdict;
   readonly #phases = new Phases<Phase>('an adoption', TRANSITIONS, 'new');
   #preparation: PreparationTime | undefined;
-  #hasRenewed = false;
+  #hasRetriedRegistration = false;
   #epoch = 0;
   /** No other process of the VM can be running here, so a failure may unregister it again. */
   #isKnownOff = false;
@@ -129,7 +129,7 @@ export class Adopt {
   #onRegistered(answered: Outcome<OwnershipAnswer>): Effects {
     const { name: vm, adoptsProcess } = this.#adoptedVm;
     const host = this.#host;
-    const entry = entryOf(vm, host, answered);
+    const entry = registeredOwnershipOf(vm, host, answered);
     if (!entry.ok) return this.#finish(entry);
     const verdict = this.#startVerdictFor(entry.value);
     this.#epoch = entry.value.epoch;
@@ -140,9 +140,9 @@ export class Adopt {
       return this.#enter('preparing', { type: 'prepare' });
     if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess))
       return this.#enter('opening', { type: 'open' });
-    if (verdict === 'mayRun' || this.#hasRenewed)
+    if (verdict === 'mayRun' || this.#hasRetriedRegistration)
       return this.#finish(failed(mayStillRunError(vm, host)));
-    this.#hasRenewed = true;
+    this.#hasRetriedRegistration = true;
     const command = { type: 'unregister', vm, host, epoch: this.#epoch } as const;
     return this.#enter('renewing', { type: 'propose', command });
   }
@@ -183,7 +183,7 @@ export class Adopt {
   }
 }
 
-function entryOf(
+function registeredOwnershipOf(
   name: string,
   host: string,
   answered: Outcome<OwnershipAnswer>,

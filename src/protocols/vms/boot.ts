@@ -7,7 +7,7 @@
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { refusalOfLoggedWriter } from './disk-writers.ts';
+import { diskConflictRefusal } from './disk-writers.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 import { isRestartWanted } from './restart/wanted.ts';
@@ -21,7 +21,7 @@ export function bootAction(vm: string, spec: StoredSpec, knowledge: HostKnowledg
 }
 
 /** Why this host takes no VM now, or null if it does. */
-export function refusalOfHost({
+export function hostUnavailableRefusal({
   self,
   isDrained,
   isShuttingDown,
@@ -34,17 +34,17 @@ export function refusalOfHost({
  * Returns an error if something that the boot was planned on has changed since, or null if the
  * VM's process may start. Call it after this host is registered as the VM's owner.
  */
-export function refusalToOpen(
+export function refusalToStartProcess(
   vm: string,
   { spec, version, isRestart }: BootAction,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
   const isClaimed = knowledge.log().get(vm)?.by.type === 'claimed';
-  const hostRefusal = refusalOfHost(knowledge);
+  const hostRefusal = hostUnavailableRefusal(knowledge);
   if (hostRefusal !== null && !isClaimed) return hostRefusal;
   if (isRestart && !isRestartWanted(vm, knowledge)) return restartNoLongerWantedError(vm);
-  if (knowledge.bootVersion(vm) === version) return refusalOfLoggedWriter(vm, spec, knowledge);
+  if (knowledge.bootVersion(vm) === version) return diskConflictRefusal(vm, spec, knowledge);
   const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,

@@ -1,15 +1,15 @@
 /** Whether a VM may start at all, and on which host. */
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { type Cluster, hostOf, hostOfVm, type VmFacts } from '../placement/cluster.ts';
+import { type Cluster, findHostFacts, hostOfVm, type VmFacts } from '../placement/cluster.ts';
 import { smallestConflictingRuleSet } from '../placement/conflict.ts';
 import { rankHostsForStart } from '../placement/verdicts.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { HostKnowledge } from './procedure.ts';
 
 export interface HostPreference {
-  readonly wanted?: string | undefined;
-  readonly avoided?: readonly string[];
+  readonly requestedHost?: string | undefined;
+  readonly avoidedHosts?: readonly string[];
   /** Chosen only if no other host can run the VM. */
   readonly lastResort?: string | undefined;
 }
@@ -23,13 +23,13 @@ export function secondCopyRefusal(
   owner: string | null,
   cluster: Cluster,
 ): DwcpError | null {
-  const running = hostOfVm(cluster, vm);
-  if (running !== undefined) {
-    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${running.name}" already`, {
+  const runningHost = hostOfVm(cluster, vm);
+  if (runningHost !== undefined) {
+    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${runningHost.name}" already`, {
       hint: `To move it, use dwcp migrate. To stop it: dwcp vm stop ${shellQuote(vm)}`,
     });
   }
-  if (owner === null || hostOf(cluster, owner) !== undefined) return null;
+  if (owner === null || findHostFacts(cluster, owner) !== undefined) return null;
   const what = `"${vm}" may still run on "${owner}", which does not answer`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `Make sure that ${owner} is off, and then: dwcp vm claim ${shellQuote(vm)} --host-is-fenced --from ${owner}`,
@@ -44,26 +44,27 @@ export function secondCopyRefusal(
 export function chooseHost(
   vm: VmFacts,
   cluster: Cluster,
-  { wanted, avoided, lastResort }: HostPreference,
+  { requestedHost, avoidedHosts, lastResort }: HostPreference,
   { bootSpec }: Pick<HostKnowledge, 'bootSpec'>,
 ): Outcome<string> {
   const hosts = rankHostsForStart(vm, cluster).filter(
-    ({ host }) => host === (wanted ?? host) && !avoided?.includes(host),
+    ({ host }) => host === (requestedHost ?? host) && !avoidedHosts?.includes(host),
   );
-  if (hosts.length === 0 && wanted !== undefined) return failed(hostUnreachableError(wanted));
-  if (wanted !== undefined && cluster.drained?.includes(wanted))
-    return failed(hostDrainedError(wanted));
-  if (wanted && cluster.shuttingDown?.includes(wanted))
-    return failed(hostShuttingDownError(wanted));
+  if (hosts.length === 0 && requestedHost !== undefined)
+    return failed(hostUnreachableError(requestedHost));
+  if (requestedHost !== undefined && cluster.drained?.includes(requestedHost))
+    return failed(hostDrainedError(requestedHost));
+  if (requestedHost && cluster.shuttingDown?.includes(requestedHost))
+    return failed(hostShuttingDownError(requestedHost));
   const allowed = hosts.filter(({ refusals }) => refusals.every(({ rule }) => rule === 'reserve'));
   allowed.sort((a, b) => Number(a.host === lastResort) - Number(b.host === lastResort));
-  let unbootable: DwcpError | null = null;
+  let firstBootError: DwcpError | null = null;
   for (const { host } of allowed) {
     const spec = bootSpec(vm.name, host);
     if (spec.ok) return succeeded(host);
-    unbootable ??= spec.error;
+    firstBootError ??= spec.error;
   }
-  if (unbootable !== null) return failed(unbootable);
+  if (firstBootError !== null) return failed(firstBootError);
   const refusals = hosts.flatMap((verdict) => verdict.refusals);
   const what = `no host can run "${vm.name}" because of the placement rules: ${smallestConflictingRuleSet(refusals).join(' and ')}`;
   const reasons = refusals.slice(0, 5).map(({ host, reason }) => `On ${host}, ${reason}.`);

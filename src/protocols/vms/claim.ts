@@ -30,16 +30,16 @@ export interface ClaimRequest {
    * What the operator wants done with a copy of the VM that a migration left frozen on this host.
    * With null, dwcp resumes the copy only if that is known to be safe.
    */
-  readonly choice: 'discard' | 'resume' | null;
+  readonly frozenCopyChoice: 'discard' | 'resume' | null;
   /**
    * The deadline for the link to the VM's owner to fail. If it is still up by then, the takeover is
    * refused.
    */
-  readonly untilUs: number;
+  readonly linkDownDeadlineUs: number;
 }
 
 /** What this host knows about the VM at the moment of a step. */
-export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
+export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'isHostReachable'> {
   readonly entry: () => VmOwnership | null;
   readonly history: () => VmHistory | null;
   /** This host's process of the VM. */
@@ -117,7 +117,7 @@ export class Claim {
   readonly #knowledge: ClaimKnowledge;
   readonly #phases = new Phases<Phase>('a claim', TRANSITIONS, 'new');
   /** The VM's owner and epoch in the replicated log when the operator's command arrived. */
-  readonly #entry: VmOwnership | null;
+  readonly #ownershipAtRequest: VmOwnership | null;
   /**
    * The outgoing migration that gave the VM to its owner, if it was still open when the claim was
    * proposed.
@@ -129,7 +129,7 @@ export class Claim {
   constructor(request: ClaimRequest, knowledge: ClaimKnowledge) {
     this.#request = request;
     this.#knowledge = knowledge;
-    this.#entry = knowledge.entry();
+    this.#ownershipAtRequest = knowledge.entry();
   }
 
   step(input: ClaimInput): readonly ClaimEffect[] {
@@ -144,11 +144,14 @@ export class Claim {
     if (entry === null) return this.#finish({ type: 'unknownVm' });
     // The operator asserted that the earlier owner is dead, so refuse if the VM has changed owner
     // since.
-    if (entry.epoch !== this.#entry?.epoch) return this.#refuse({ type: 'overtaken' }, entry);
+    if (entry.epoch !== this.#ownershipAtRequest?.epoch)
+      return this.#refuse({ type: 'overtaken' }, entry);
     if (input.type === 'ownerHeard') return this.#refuse({ type: 'ownerAnswers' }, entry);
-    const isChoice =
+    const awaitsOperatorChoice =
       entry.owner === this.#knowledge.self && this.#knowledge.source()?.copy === 'undecided';
-    return isChoice ? this.#applyOperatorChoice(entry) : this.#checkClaim(entry, input.nowUs);
+    return awaitsOperatorChoice
+      ? this.#applyOperatorChoice(entry)
+      : this.#checkClaim(entry, input.nowUs);
   }
 
   /**
@@ -156,17 +159,17 @@ export class Claim {
    * on this host waiting; this one resumes or discards that process.
    */
   #applyOperatorChoice({ epoch }: VmOwnership): readonly ClaimEffect[] {
-    const { choice } = this.#request;
-    if (choice === null) return this.#finish({ type: 'choiceMissing' });
-    const isResumed = choice === 'resume';
+    const { frozenCopyChoice } = this.#request;
+    if (frozenCopyChoice === null) return this.#finish({ type: 'choiceMissing' });
+    const isResumed = frozenCopyChoice === 'resume';
     if (isResumed && this.#mustPrepare()) return this.#prepare();
     const finish = this.#finish({ type: 'claimed', epoch, copy: isResumed ? 'resumed' : 'none' });
     return [{ type: isResumed ? 'tellSource' : 'discardCopy' }, ...finish];
   }
 
   #checkClaim(entry: VmOwnership, nowUs: number): readonly ClaimEffect[] {
-    const { self, answers } = this.#knowledge;
-    const { from, untilUs } = this.#request;
+    const { self, isHostReachable } = this.#knowledge;
+    const { from, linkDownDeadlineUs } = this.#request;
     const copy = this.#committedSource(entry)?.copy ?? null;
     const refusal = claimRefusal({
       self,
@@ -175,12 +178,13 @@ export class Claim {
       from,
       // A link still appears connected for seconds after its peer died, so only a ping proves that
       // the former owner is back.
-      answers: (host) => (host === entry.owner || this.#hasFormerOwnerAnswered) && answers(host),
-      copy,
+      isHostReachable: (host) =>
+        (host === entry.owner || this.#hasFormerOwnerAnswered) && isHostReachable(host),
+      frozenCopy: copy,
     });
     if (refusal === null) return this.#propose(entry);
-    const isInDoubt = refusal.type === 'ambiguous' && answers(refusal.absent);
-    const mayWait = nowUs < untilUs && (isInDoubt || refusal.type === 'ownerAnswers');
+    const isInDoubt = refusal.type === 'ambiguous' && isHostReachable(refusal.absent);
+    const mayWait = nowUs < linkDownDeadlineUs && (isInDoubt || refusal.type === 'ownerAnswers');
     if (!mayWait) return this.#refuse(refusal, entry);
     this.#phases.enter('awaitingOwner');
     if (isInDoubt) return [{ type: 'awaitFormerOwner', owner: refusal.absent }];
@@ -194,14 +198,14 @@ export class Claim {
     if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });
     const source = this.#committedSource(entry);
     const mayResume =
-      source !== null && source.copy !== 'outdated' && this.#request.choice !== 'discard';
+      source !== null && source.copy !== 'outdated' && this.#request.frozenCopyChoice !== 'discard';
     if (mayResume && this.#mustPrepare()) return this.#prepare();
     this.#phases.enter('proposing');
     this.#migrationId = source?.migrationId ?? null;
-    const { vm, operator, choice } = this.#request;
+    const { vm, operator, frozenCopyChoice } = this.#request;
     const command = { type: 'claim', vm, epoch: entry.epoch, host, operator } as const;
     const propose = { type: 'propose', command } as const;
-    return choice === 'discard' && this.#migrationId !== null
+    return frozenCopyChoice === 'discard' && this.#migrationId !== null
       ? [{ type: 'discardCopy' }, propose]
       : [propose];
   }
@@ -254,7 +258,9 @@ export class Claim {
     const hasRunElsewhere = copy !== null && this.#knowledge.history()?.ranEpoch === epoch - 1;
     if (this.#knowledge.guest() === undefined || copy === 'outdated' || hasRunElsewhere)
       return 'none';
-    return isCopyInDoubt(copy) && this.#request.choice !== 'resume' ? 'undecided' : 'resumed';
+    return isCopyInDoubt(copy) && this.#request.frozenCopyChoice !== 'resume'
+      ? 'undecided'
+      : 'resumed';
   }
 
   /** The outgoing migration on this host that gave the VM to its owner, if any. */

@@ -5,7 +5,7 @@
  */
 
 import type { LocalDomain } from '../../ports/domains.ts';
-import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
+import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -23,10 +23,10 @@ import {
 
 /** Well below the time that the host which asked for the start waits for it. */
 const ANSWER_TIMEOUT_MS = 5_000;
-const IN_USE = 'ERR_DWCP_GUEST_STATE';
+const DISK_IN_USE_CODE = 'ERR_DWCP_GUEST_STATE';
 
 /** Of two VMs that start at once, the later one sees the other if it asks after its registration. */
-export function refusalOfLoggedWriter(
+export function diskConflictRefusal(
   vm: string,
   spec: StoredSpec,
   knowledge: HostKnowledge,
@@ -38,7 +38,7 @@ export function refusalOfLoggedWriter(
     if (other === vm || owner === fencedHost) continue;
     const disk = findConflictingDisk(
       vmDisks,
-      openDisks(other, knowledge),
+      writtenDisksOf(other, knowledge),
       owner === knowledge.self,
     );
     if (disk)
@@ -63,18 +63,18 @@ function findFencedHost(vm: string, knowledge: HostKnowledge): string | null {
 }
 
 /** The owner's report knows of snapshots and hot-plugged disks, and the definition of the rest. */
-function openDisks(vm: string, knowledge: HostKnowledge): readonly WrittenDisk[] {
+function writtenDisksOf(vm: string, knowledge: HostKnowledge): readonly WritableDisk[] {
   const spec = knowledge.specOf(vm);
-  const defined = spec === null ? [] : knowledge.disksOf(spec);
+  const definedDisks = spec === null ? [] : knowledge.disksOf(spec);
   const history = knowledge.log().histories.get(vm);
-  if (!history?.isSameRun) return defined;
-  const reported = history.images.flatMap(({ drive, file, host }) => {
+  if (!history?.isSameRun) return definedDisks;
+  const reportedDisks = history.images.flatMap(({ drive, file, host }) => {
     const place = drive === null ? null : diskLocationOf(file, host === null);
     const { isShareable = true } =
-      defined.find(({ location }) => location === place?.location) ?? {};
+      definedDisks.find(({ location }) => location === place?.location) ?? {};
     return place === null ? [] : { ...place, isShareable };
   });
-  return [...reported, ...defined.filter(({ location }) => !location.startsWith('/'))];
+  return [...reportedDisks, ...definedDisks.filter(({ location }) => !location.startsWith('/'))];
 }
 
 const CHECK_TRANSITIONS: ProcedureTransitions<'asking'> = {
@@ -84,7 +84,7 @@ const CHECK_TRANSITIONS: ProcedureTransitions<'asking'> = {
 };
 
 /** The starting host's part. A host that is down or too old to answer cannot prevent a start. */
-export class CheckWriters extends Procedure<'asking', void> {
+export class CheckDiskWriters extends Procedure<'asking', void> {
   readonly #spec: StoredSpec;
 
   constructor(vm: string, spec: StoredSpec, knowledge: HostKnowledge) {
@@ -95,7 +95,7 @@ export class CheckWriters extends Procedure<'asking', void> {
   protected advance(phase: 'asking' | 'new'): VmEffects<void> {
     if (phase === 'asking') return this.succeed();
     const { vm, knowledge } = this;
-    const refusal = refusalOfLoggedWriter(vm, this.#spec, knowledge);
+    const refusal = diskConflictRefusal(vm, this.#spec, knowledge);
     if (refusal !== null) return this.fail(refusal);
     const disks = knowledge.disksOf(this.#spec);
     if (disks.length === 0 || !knowledge.domains.hasLibvirt()) return this.succeed();
@@ -104,7 +104,7 @@ export class CheckWriters extends Procedure<'asking', void> {
       type: 'askAll',
       hosts: [...new Set([knowledge.self, ...members.map(({ host }) => host)])],
       request: { type: 'findWriters', vm, starter: knowledge.self, disks },
-      failsWith: IN_USE,
+      failsWith: DISK_IN_USE_CODE,
       timeoutMs: ANSWER_TIMEOUT_MS,
     });
   }
@@ -122,7 +122,7 @@ const FIND_TRANSITIONS: ProcedureTransitions<FindPhase> = {
 };
 
 /** Every host's part. */
-export class FindWriters extends Procedure<FindPhase, void> {
+export class FindLocalDiskWriters extends Procedure<FindPhase, void> {
   readonly #request: FindRequest;
 
   constructor(request: FindRequest, knowledge: HostKnowledge) {
@@ -143,8 +143,8 @@ export class FindWriters extends Procedure<FindPhase, void> {
       const writer = `the domain "${name}" (${uuid}) on "${self}"`;
       return this.fail(diskInUseError(vm, disk, writer, `virsh shutdown ${uuid}`));
     }
-    const mayHaveSaved = starter !== self && this.#mayHaveRunLast();
-    return mayHaveSaved ? this.enter('readingOwn', { type: 'readDomain' }) : this.succeed();
+    const mayHaveSavedMemory = starter !== self && this.#mayHaveRunLast();
+    return mayHaveSavedMemory ? this.enter('readingOwn', { type: 'readDomain' }) : this.succeed();
   }
 
   #mayHaveRunLast(): boolean {
@@ -161,17 +161,21 @@ export class FindWriters extends Procedure<FindPhase, void> {
     if (!local?.isSaved || local.uuid !== knowledge.domains.get(vm)?.spec.uuid)
       return this.succeed();
     const what = `"${vm}" has its saved memory on "${knowledge.self}"`;
-    return this.fail(new DwcpError(IN_USE, what, { hint: 'Start it there.' }));
+    return this.fail(new DwcpError(DISK_IN_USE_CODE, what, { hint: 'Start it there.' }));
   }
 }
 
 function diskInUseError(
   vm: string,
-  { location }: WrittenDisk,
+  { location }: WritableDisk,
   writer: string,
-  stop: string,
+  stopCommand: string,
 ): DwcpError {
-  return new DwcpError(IN_USE, `cannot start "${vm}": ${writer} writes to its disk ${location}`, {
-    hint: `Two writers would corrupt the disk. Give one of them another disk, or first run on that host: ${stop}`,
-  });
+  return new DwcpError(
+    DISK_IN_USE_CODE,
+    `cannot start "${vm}": ${writer} writes to its disk ${location}`,
+    {
+      hint: `Two writers would corrupt the disk. Give one of them another disk, or first run on that host: ${stopCommand}`,
+    },
+  );
 }

@@ -9,21 +9,22 @@ export function undefinedVmError(vm: string): DwcpError {
   });
 }
 
-export function isDomain(vm: string): DwcpError {
+export function libvirtDomainError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is a domain of libvirt`, {
     hint: `Change it with "virsh edit". To hand it back to libvirt: dwcp vm release ${shellQuote(vm)}`,
   });
 }
 
-export function unknownVmError(vm: string, silent: readonly string[]): DwcpError {
-  const silentHostsSuffix = silent.length === 0 ? '' : `; ${silent.join(', ')} did not answer`;
+export function unknownVmError(vm: string, unresponsiveHosts: readonly string[]): DwcpError {
+  const silentHostsSuffix =
+    unresponsiveHosts.length === 0 ? '' : `; ${unresponsiveHosts.join(', ')} did not answer`;
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no host runs a VM "${vm}"${silentHostsSuffix}`, {
     hint: 'See all VMs with: dwcp vm list --all',
   });
 }
 
 /** The `held` of a VM that a host reports before it runs. Other hosts recognise it by this text. */
-export const IS_STARTING = 'the VM is starting';
+export const VM_STARTING_REASON = 'the VM is starting';
 
 export function stillStartingError(vm: string, host: string, pid: number | null = null): DwcpError {
   const kill = pid === null ? '' : ` To make its start fail now, kill process ${pid} on ${host}.`;

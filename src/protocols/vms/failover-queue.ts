@@ -3,7 +3,7 @@
 import { PRIORITY_WEIGHTS, type VmRules } from '../../ports/placement.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
-import { COMMAND_FAILED } from './host-fencer.ts';
+import { FENCING_FAILED_CODE } from './host-fencer.ts';
 import type { HostKnowledge } from './procedure.ts';
 import { isStopping } from './restart/wanted.ts';
 
@@ -29,21 +29,21 @@ type Phase = 'idle' | 'trying';
 const TRANSITIONS: Transitions<Phase> = { idle: ['trying'], trying: ['idle'] };
 
 /** A failed attempt to fence costs every host an entry in the log. */
-const ROUNDS_SKIPPED = 5;
+const FENCE_RETRY_ROUNDS = 5;
 
 export class FailoverQueue {
   readonly #knowledge: HostKnowledge;
   readonly #priorityOf: (vm: string) => VmRules['priority'];
   readonly #phases = new Phases<Phase>('the failover queue', TRANSITIONS, 'idle');
-  #round: string[] = [];
-  #rounds = 0;
+  #vmsLeftInRound: string[] = [];
+  #roundNumber = 0;
   /** The VM whose turn it is. */
-  #current: string | null = null;
+  #currentVm: string | null = null;
   readonly #slowVms = new Set<string>();
   /** The round from which each host that nobody could fence is tried again. */
-  readonly #retryRounds = new Map<string, number>();
+  readonly #retryRoundByHost = new Map<string, number>();
   /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
-  readonly #obstacles = new Map<string, string>();
+  readonly #lastObstacleByVm = new Map<string, string>();
 
   constructor(knowledge: HostKnowledge, priorityOf: (vm: string) => VmRules['priority']) {
     this.#knowledge = knowledge;
@@ -56,13 +56,13 @@ export class FailoverQueue {
     const { vm, outcome } = input;
     if (this.#slowVms.delete(vm)) return this.#warning(vm, outcome);
     this.#phases.enter('idle');
-    const isUnfenced = !outcome.ok && outcome.error.code === COMMAND_FAILED;
+    const isUnfenced = !outcome.ok && outcome.error.code === FENCING_FAILED_CODE;
     const affected = [vm, ...(isUnfenced ? this.#postponeHostOf(vm) : [])];
     return [...affected.flatMap((each) => this.#warning(each, outcome)), ...this.#next()];
   }
 
   #skipSlowVm(vm: string): readonly QueueEffect[] {
-    if (!this.#phases.is('trying') || vm !== this.#current) return [];
+    if (!this.#phases.is('trying') || vm !== this.#currentVm) return [];
     this.#slowVms.add(vm);
     this.#phases.enter('idle');
     return this.#next();
@@ -71,9 +71,9 @@ export class FailoverQueue {
   /** Returns the other VMs of that host, which leave this round. */
   #postponeHostOf(vm: string): readonly string[] {
     const host = this.#ownerOf(vm);
-    const others = this.#round.filter((each) => this.#ownerOf(each) === host);
-    this.#round = this.#round.filter((each) => this.#ownerOf(each) !== host);
-    this.#retryRounds.set(host, this.#rounds + ROUNDS_SKIPPED);
+    const others = this.#vmsLeftInRound.filter((each) => this.#ownerOf(each) === host);
+    this.#vmsLeftInRound = this.#vmsLeftInRound.filter((each) => this.#ownerOf(each) !== host);
+    this.#retryRoundByHost.set(host, this.#roundNumber + FENCE_RETRY_ROUNDS);
     return others;
   }
 
@@ -91,29 +91,29 @@ export class FailoverQueue {
     const vms = hosts
       .flatMap((host) => entries.filter(({ owner }) => owner === host))
       .filter(({ vm }) => !isStopping(vm, this.#knowledge) && !this.#slowVms.has(vm));
-    if (vms.length === 0) this.#obstacles.clear();
+    if (vms.length === 0) this.#lastObstacleByVm.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
-    this.#rounds += 1;
-    for (const [host, round] of this.#retryRounds)
-      if (round <= this.#rounds) this.#retryRounds.delete(host);
-    this.#round = vms
-      .filter(({ owner }) => !this.#retryRounds.has(owner))
+    this.#roundNumber += 1;
+    for (const [host, round] of this.#retryRoundByHost)
+      if (round <= this.#roundNumber) this.#retryRoundByHost.delete(host);
+    this.#vmsLeftInRound = vms
+      .filter(({ owner }) => !this.#retryRoundByHost.has(owner))
       .map(({ vm }) => vm)
       .sort((a, b) => weightOf(b) - weightOf(a));
     return this.#next();
   }
 
   #next(): readonly QueueEffect[] {
-    const vm = this.#round.shift();
+    const vm = this.#vmsLeftInRound.shift();
     if (vm === undefined || this.#knowledge.group().leader !== this.#knowledge.self) return [];
     this.#phases.enter('trying');
-    this.#current = vm;
+    this.#currentVm = vm;
     return [{ type: 'failOver', vm }];
   }
 
   #warning(vm: string, outcome: Outcome<void>): readonly QueueEffect[] {
-    if (outcome.ok || outcome.error.message === this.#obstacles.get(vm)) return [];
-    this.#obstacles.set(vm, outcome.error.message);
+    if (outcome.ok || outcome.error.message === this.#lastObstacleByVm.get(vm)) return [];
+    this.#lastObstacleByVm.set(vm, outcome.error.message);
     return [{ type: 'warn', vm, obstacle: outcome.error.message }];
   }
 }

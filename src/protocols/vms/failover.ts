@@ -7,10 +7,10 @@
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { Cluster } from '../placement/cluster.ts';
-import { hostOf } from '../placement/cluster.ts';
+import { findHostFacts } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
 import { secondCopyRefusal } from './choice.ts';
-import { COMMAND_FAILED, NO_COMMAND } from './host-fencer.ts';
+import { FENCING_FAILED_CODE, NO_FENCING_COMMAND_CODE } from './host-fencer.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
 import {
   type HostKnowledge,
@@ -43,7 +43,7 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 export class Failover extends Procedure<Phase, void> {
   #search: HostSearch | null = null;
   /** The host that is being asked, and then restarts the VM. */
-  #target = '';
+  #targetHost = '';
 
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
@@ -58,7 +58,8 @@ export class Failover extends Procedure<Phase, void> {
     if (isRefusedByEmbedder(input.error)) return this.#onAdmitAnswer({ ...input, type: 'refused' });
     const { code } = input.error;
     const cannotFence =
-      code === NO_COMMAND || (code === COMMAND_FAILED && !trustsPeers(this.knowledge));
+      code === NO_FENCING_COMMAND_CODE ||
+      (code === FENCING_FAILED_CODE && !trustsPeers(this.knowledge));
     const isUnfit = cannotFence || code === 'ERR_DWCP_NOT_MOUNTED';
     return isUnfit ? this.#onAdmitAnswer({ ...input, type: 'refused' }) : super.step(input);
   }
@@ -100,8 +101,9 @@ export class Failover extends Procedure<Phase, void> {
     // The destination of an unfinished migration may still have a process under the VM's name. If it
     // does, it refuses to take over.
     const to = knowledge.log().get(vm)?.migration?.to;
-    const holdsCopy = to !== undefined && hostOf(cluster, to)?.heldCopies?.[vm] !== undefined;
-    const preference = holdsCopy ? { avoided: [to] } : { lastResort: to };
+    const holdsCopy =
+      to !== undefined && findHostFacts(cluster, to)?.heldCopies?.[vm] !== undefined;
+    const preference = holdsCopy ? { avoidedHosts: [to] } : { lastResort: to };
     this.#search = new HostSearch(needs.value.facts, cluster, preference, knowledge);
     return this.#tryCandidate(this.#search.next(), cluster);
   }
@@ -109,7 +111,7 @@ export class Failover extends Procedure<Phase, void> {
   #onAdmitAnswer(answer: VmInput): VmEffects<void> {
     assert(this.#search !== null, 'the search has begun');
     return this.#tryCandidate(
-      this.#search.onAdmitAnswer(this.#target, answer),
+      this.#search.onAdmitAnswer(this.#targetHost, answer),
       this.#search.cluster,
     );
   }
@@ -118,11 +120,11 @@ export class Failover extends Procedure<Phase, void> {
     if (!candidate.ok) return this.#discardHeldCopies(cluster) ?? this.fail(candidate.error);
     const { vm, knowledge } = this;
     const { host, isChosen } = candidate.value;
-    this.#target = host;
+    this.#targetHost = host;
     if (!isChosen) return this.enter('admitting', { type: 'admit', host });
     if (trustsPeers(knowledge)) return this.#handOver();
-    const hosts = knowledge.group().voters.filter((voter) => voter !== this.#target);
-    const request = { type: 'vouch', vm, heir: this.#target } as const;
+    const hosts = knowledge.group().voters.filter((voter) => voter !== this.#targetHost);
+    const request = { type: 'vouch', vm, heir: this.#targetHost } as const;
     return this.enter('vouching', { type: 'askAll', hosts, request });
   }
 
@@ -139,7 +141,7 @@ export class Failover extends Procedure<Phase, void> {
 
   #handOver(): VmEffects<void> {
     const request = { type: 'inherit', vm: this.vm } as const;
-    return this.enter('takingOver', { type: 'ask', host: this.#target, request });
+    return this.enter('takingOver', { type: 'ask', host: this.#targetHost, request });
   }
 }
 

@@ -50,18 +50,18 @@ interface DeadHost<Asker> {
    * longer counts as dead.
    */
   readonly bootCount: number | undefined;
-  dueUs: number;
+  fencingDueUs: number;
   /** Why the last command failed. */
-  failure?: string | undefined;
+  lastCommandFailure?: string | undefined;
   /** The sequence number of the last fencing command run for this host; 0 before the first. */
   run: number;
   /**
    * The VMs that the host owned when its fencing command started. The command's success proves
    * nothing about VMs that the host acquired later.
    */
-  vms: readonly VmOwnership[];
+  vmsAtFencingStart: readonly VmOwnership[];
   /** The callers waiting for the running fencing command to end. Empty if none is running. */
-  readonly waiting: FenceRequest<Asker>[];
+  readonly waitingRequests: FenceRequest<Asker>[];
 }
 
 type Effects<Asker> = readonly HostFencerEffect<Asker>[];
@@ -79,9 +79,9 @@ export function shutdownWaitMs(
 }
 
 /** The code of a refusal because this host's command failed. Another host's may still work. */
-export const COMMAND_FAILED = 'ERR_DWCP_FENCING';
+export const FENCING_FAILED_CODE = 'ERR_DWCP_FENCING';
 /** The code of a refusal by a host that has no means of fencing at all. */
-export const NO_COMMAND = 'ERR_DWCP_UNSUPPORTED';
+export const NO_FENCING_COMMAND_CODE = 'ERR_DWCP_UNSUPPORTED';
 
 export function hasFencing({ command, hosts }: Required<Fencing>): boolean {
   return command.length > 0 || Object.keys(hosts).length > 0;
@@ -92,7 +92,7 @@ export class HostFencer<Asker> {
   readonly #settings: Required<Fencing>;
   readonly #deadHosts = new Map<string, DeadHost<Asker>>();
   #nowUs = 0;
-  #runs = 0;
+  #commandRunCount = 0;
 
   constructor(knowledge: HostKnowledge, settings: Required<Fencing>) {
     this.#knowledge = knowledge;
@@ -106,7 +106,10 @@ export class HostFencer<Asker> {
   get hostsDueForFencing(): readonly string[] {
     const deaths = [...this.#deadHosts.values()].filter(({ host }) => !this.#isAwaited(host));
     return deaths
-      .filter(({ dueUs, failure }) => dueUs <= this.#nowUs || failure !== undefined)
+      .filter(
+        ({ fencingDueUs, lastCommandFailure }) =>
+          fencingDueUs <= this.#nowUs || lastCommandFailure !== undefined,
+      )
       .map(({ host }) => host);
   }
 
@@ -124,8 +127,8 @@ export class HostFencer<Asker> {
     // so this host may be the one that is cut off; or this host's state differs from the quorum's,
     // so it cannot tell who owns which VM.
     const { leader, cluster } = group();
-    const isBlind = !hasFencing(this.#settings) || leader === null || cluster?.isOutvoted;
-    const dead = isBlind ? [] : deadHosts();
+    const cannotJudgeDeaths = !hasFencing(this.#settings) || leader === null || cluster?.isOutvoted;
+    const dead = cannotJudgeDeaths ? [] : deadHosts();
     const effects = [...this.#deadHosts.values()]
       .filter(
         ({ host, bootCount }) =>
@@ -141,19 +144,19 @@ export class HostFencer<Asker> {
       host,
       phases: new Phases<Phase>('fencing', TRANSITIONS, 'dead'),
       bootCount: this.#knowledge.log().bootOf(host)?.bootCount,
-      dueUs: this.#nextAttemptUs(),
+      fencingDueUs: this.#nextAttemptUs(),
       run: 0,
-      vms: [],
-      waiting: [],
+      vmsAtFencingStart: [],
+      waitingRequests: [],
     });
   }
 
   #onHostReturned(deadHost: DeadHost<Asker>): Effects<Asker> {
-    const { host, run, waiting, phases } = deadHost;
+    const { host, run, waitingRequests, phases } = deadHost;
     const wasFencing = phases.is('fencing');
     phases.enter('returned');
     this.#deadHosts.delete(host);
-    const answers = waiting.map((each) => this.#refuse(each, host, 'that host came back'));
+    const answers = waitingRequests.map((each) => this.#refuse(each, host, 'that host came back'));
     // The host is alive again, so kill a running fencing command. It would power off a healthy host
     // together with its VMs.
     return wasFencing ? [{ type: 'killCommand', run }, ...answers] : answers;
@@ -163,13 +166,13 @@ export class HostFencer<Asker> {
     const log = this.#knowledge.log();
     const owner = log.get(request.vm)?.owner ?? '';
     if (!hasFencing(this.#settings)) {
-      return [this.#refuse(request, owner, 'fencing.command is not set', NO_COMMAND)];
+      return [this.#refuse(request, owner, 'fencing.command is not set', NO_FENCING_COMMAND_CODE)];
     }
     const deadHost = this.#deadHosts.get(owner);
-    if (deadHost?.failure !== undefined && this.#nowUs < deadHost.dueUs) {
-      return [this.#refuse(request, owner, deadHost.failure, COMMAND_FAILED)];
+    if (deadHost?.lastCommandFailure !== undefined && this.#nowUs < deadHost.fencingDueUs) {
+      return [this.#refuse(request, owner, deadHost.lastCommandFailure, FENCING_FAILED_CODE)];
     }
-    if (deadHost === undefined || this.#nowUs < deadHost.dueUs) {
+    if (deadHost === undefined || this.#nowUs < deadHost.fencingDueUs) {
       return [this.#refuse(request, owner, 'fencing.afterMs has not passed')];
     }
     if (deadHost.phases.is('fenced')) return this.#answer(deadHost, [request]);
@@ -188,14 +191,14 @@ export class HostFencer<Asker> {
       ];
     }
     if (this.#settings.command.length === 0 && !Object.hasOwn(this.#settings.hosts, owner)) {
-      return [this.#refuse(request, owner, 'fencing.hosts does not list it', COMMAND_FAILED)];
+      return [this.#refuse(request, owner, 'fencing.hosts does not list it', FENCING_FAILED_CODE)];
     }
-    deadHost.waiting.push(request);
+    deadHost.waitingRequests.push(request);
     if (deadHost.phases.is('fencing')) return [];
     deadHost.phases.enter('fencing');
-    this.#runs += 1;
-    deadHost.run = this.#runs;
-    deadHost.vms = log.vmsOnHost(owner).filter((entry) => entry.owner === owner);
+    this.#commandRunCount += 1;
+    deadHost.run = this.#commandRunCount;
+    deadHost.vmsAtFencingStart = log.vmsOnHost(owner).filter((entry) => entry.owner === owner);
     return [{ type: 'runCommand', run: deadHost.run, host: owner }];
   }
 
@@ -203,12 +206,12 @@ export class HostFencer<Asker> {
     const deadHost = [...this.#deadHosts.values()].find((each) => each.run === run);
     // The host came back while the command ran.
     if (deadHost === undefined) return [];
-    const waiting = deadHost.waiting.splice(0);
-    deadHost.failure = outcome.ok ? undefined : outcome.error.message;
+    const waiting = deadHost.waitingRequests.splice(0);
+    deadHost.lastCommandFailure = outcome.ok ? undefined : outcome.error.message;
     if (!outcome.ok) {
       this.#retryLater(deadHost);
       return waiting.map((each) =>
-        this.#refuse(each, deadHost.host, outcome.error.message, COMMAND_FAILED),
+        this.#refuse(each, deadHost.host, outcome.error.message, FENCING_FAILED_CODE),
       );
     }
     deadHost.phases.enter('fenced');
@@ -216,10 +219,10 @@ export class HostFencer<Asker> {
   }
 
   #answer(deadHost: DeadHost<Asker>, requests: readonly FenceRequest<Asker>[]): Effects<Asker> {
-    const { host: owner, bootCount, vms } = deadHost;
+    const { host: owner, bootCount, vmsAtFencingStart } = deadHost;
     return requests.map((request) => {
       const { vm, asker } = request;
-      const epoch = vms.find((entry) => entry.vm === vm)?.epoch;
+      const epoch = vmsAtFencingStart.find((entry) => entry.vm === vm)?.epoch;
       if (epoch !== undefined) {
         return { type: 'answer', asker, outcome: succeeded({ owner, epoch, bootCount }) };
       }
@@ -234,7 +237,7 @@ export class HostFencer<Asker> {
 
   #retryLater(deadHost: DeadHost<Asker>): void {
     deadHost.phases.enter('dead');
-    deadHost.dueUs = this.#nextAttemptUs();
+    deadHost.fencingDueUs = this.#nextAttemptUs();
   }
 
   #isAwaited(host: string): boolean {

@@ -23,7 +23,7 @@ export interface ShutdownInput {
   readonly vms: readonly LocalVm[];
   readonly migrations: readonly OpenMigration[];
   /** The VMs that the evacuation still means to migrate. */
-  readonly planned: readonly string[] | 'planning';
+  readonly plannedEvacuations: readonly string[] | 'planning';
 }
 
 export type ShutdownEffect =
@@ -47,9 +47,9 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 /** Hosts that shut down together must hear of each other before they choose destinations. */
-const ANNOUNCE_US = 2_000_000;
+const ANNOUNCEMENT_WAIT_US = 2_000_000;
 /** A guest that is still booting misses its power button. */
-const REPEAT_US = 3_000_000;
+const ACTION_REPEAT_INTERVAL_US = 3_000_000;
 /**
  * The wait for what may never happen: that a paused VM runs, that a stalled evacuation continues,
  * that an operator's migration ends, or that a killed process exits.
@@ -66,20 +66,20 @@ export class HostShutdown {
   readonly #beganUs: number;
   readonly #timeoutUs: number;
   readonly #graceUs: number;
-  readonly #stopping = new Map<string, StopProgress>();
-  readonly #killed = new Set<string>();
+  readonly #stopProgressByVm = new Map<string, StopProgress>();
+  readonly #killedVms = new Set<string>();
   /** When each action may be repeated. */
   readonly #nextRepeatUs = new Map<string, number>();
   /** Outgoing migrations are cancelled after this. */
   readonly #evacuationDeadlineUs: number;
-  #lastLeavingUs: number;
-  #remaining: readonly string[] = [];
+  #lastEvacuationActivityUs: number;
+  #remainingVms: readonly string[] = [];
 
   constructor({ vms, timeoutMs }: ShutdownSettings, nowUs: number) {
     const migrates = vms === 'migrate';
     this.#phases = new Phases('the shutdown', TRANSITIONS, migrates ? 'announcing' : 'stopping');
     this.#beganUs = nowUs;
-    this.#lastLeavingUs = nowUs;
+    this.#lastEvacuationActivityUs = nowUs;
     this.#timeoutUs = timeoutMs * 1000;
     this.#graceUs = Math.min(GRACE_MAX_US, this.#timeoutUs);
     this.#evacuationDeadlineUs = nowUs + (migrates ? this.#timeoutUs : this.#graceUs);
@@ -87,14 +87,14 @@ export class HostShutdown {
 
   get progress(): ShutdownProgress {
     const isOver = this.#phases.is('over');
-    return { isOver, remaining: this.#remaining, killed: [...this.#killed] };
+    return { isOver, remaining: this.#remainingVms, killed: [...this.#killedVms] };
   }
 
   step(input: ShutdownInput | 'settled'): readonly ShutdownEffect[] {
     if (input === 'settled') return this.#enter('over');
     const { nowUs, vms, migrations } = input;
     const names = [...vms.map(({ name }) => name), ...migrations.map(({ vm }) => vm)];
-    this.#remaining = [...new Set(names)];
+    this.#remainingVms = [...new Set(names)];
     const cancels = migrations
       .filter(({ isLeaving }) => !isLeaving || nowUs >= this.#evacuationDeadlineUs)
       .flatMap(({ migrationId }) => this.#rateLimited({ type: 'cancel', migrationId }, nowUs));
@@ -104,49 +104,60 @@ export class HostShutdown {
     return [...this.#advance(input), ...cancels, ...stops];
   }
 
-  #advance({ nowUs, migrations, planned }: ShutdownInput): readonly ShutdownEffect[] {
-    const isEmpty = this.#remaining.length === 0;
-    const isLate = nowUs >= this.#evacuationDeadlineUs + this.#timeoutUs + this.#graceUs;
+  #advance({ nowUs, migrations, plannedEvacuations }: ShutdownInput): readonly ShutdownEffect[] {
+    const isEmpty = this.#remainingVms.length === 0;
+    const isPastDeadline = nowUs >= this.#evacuationDeadlineUs + this.#timeoutUs + this.#graceUs;
     switch (this.#phases.current) {
       case 'announcing':
         if (isEmpty) return this.#enter('stopping');
-        if (nowUs < this.#beganUs + ANNOUNCE_US) return [];
+        if (nowUs < this.#beganUs + ANNOUNCEMENT_WAIT_US) return [];
         return this.#enter('evacuating', { type: 'evacuate' });
       case 'evacuating': {
-        const isBusy = planned === 'planning' || migrations.some(({ isLeaving }) => isLeaving);
-        if (isBusy) this.#lastLeavingUs = nowUs;
-        const untilUs = Math.min(this.#evacuationDeadlineUs, this.#lastLeavingUs + this.#graceUs);
-        if (nowUs < untilUs && (planned === 'planning' || planned.length > 0)) return [];
+        const isBusy =
+          plannedEvacuations === 'planning' || migrations.some(({ isLeaving }) => isLeaving);
+        if (isBusy) this.#lastEvacuationActivityUs = nowUs;
+        const untilUs = Math.min(
+          this.#evacuationDeadlineUs,
+          this.#lastEvacuationActivityUs + this.#graceUs,
+        );
+        if (nowUs < untilUs && (plannedEvacuations === 'planning' || plannedEvacuations.length > 0))
+          return [];
         return this.#enter('stopping', { type: 'endEvacuation' });
       }
       case 'stopping':
-        return isEmpty || isLate ? this.#enter('settling', { type: 'settle' }) : [];
+        return isEmpty || isPastDeadline ? this.#enter('settling', { type: 'settle' }) : [];
       case 'settling':
         return [];
       case 'over':
-        return isEmpty || isLate ? [] : this.#enter('stopping');
+        return isEmpty || isPastDeadline ? [] : this.#enter('stopping');
     }
   }
 
   /** A frozen VM is never touched: only its migration's outcome says whether it may run. */
-  #staysOnHost({ name, state }: LocalVm, { migrations, planned }: ShutdownInput): boolean {
+  #staysOnHost(
+    { name, state }: LocalVm,
+    { migrations, plannedEvacuations }: ShutdownInput,
+  ): boolean {
     if (state === 'other') return false;
     if (this.#phases.is('announcing') || migrations.some(({ vm }) => vm === name)) return false;
-    return !this.#phases.is('evacuating') || (planned !== 'planning' && !planned.includes(name));
+    return (
+      !this.#phases.is('evacuating') ||
+      (plannedEvacuations !== 'planning' && !plannedEvacuations.includes(name))
+    );
   }
 
   #stop({ name: vm, state }: LocalVm, nowUs: number): readonly ShutdownEffect[] {
-    const stopping = this.#stopping.get(vm) ?? { requestedUs: nowUs, lastRunningUs: nowUs };
-    this.#stopping.set(vm, stopping);
+    const stopping = this.#stopProgressByVm.get(vm) ?? { requestedUs: nowUs, lastRunningUs: nowUs };
+    this.#stopProgressByVm.set(vm, stopping);
     if (state === 'running') stopping.lastRunningUs = nowUs;
-    const isLate = nowUs >= stopping.requestedUs + this.#timeoutUs;
-    if (!isLate && nowUs < stopping.lastRunningUs + this.#graceUs) {
+    const isPastDeadline = nowUs >= stopping.requestedUs + this.#timeoutUs;
+    if (!isPastDeadline && nowUs < stopping.lastRunningUs + this.#graceUs) {
       return this.#rateLimited({ type: state === 'paused' ? 'resume' : 'pressButton', vm }, nowUs);
     }
     const kill = this.#rateLimited({ type: 'kill', vm }, nowUs);
-    if (this.#killed.has(vm)) return kill;
-    this.#killed.add(vm);
-    const why = isLate
+    if (this.#killedVms.has(vm)) return kill;
+    this.#killedVms.add(vm);
+    const why = isPastDeadline
       ? `did not shut down within ${this.#timeoutUs / 1e6} s (shutdown.timeoutMs)`
       : 'is paused and could not be resumed to shut down';
     return [{ type: 'log', vm, message: `"${vm}" ${why}, so it is killed` }, ...kill];
@@ -155,7 +166,7 @@ export class HostShutdown {
   #rateLimited(action: ShutdownEffect, nowUs: number): readonly ShutdownEffect[] {
     const key = JSON.stringify(action);
     if (nowUs < (this.#nextRepeatUs.get(key) ?? nowUs)) return [];
-    this.#nextRepeatUs.set(key, nowUs + REPEAT_US);
+    this.#nextRepeatUs.set(key, nowUs + ACTION_REPEAT_INTERVAL_US);
     return [action];
   }
 

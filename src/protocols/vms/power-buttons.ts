@@ -23,34 +23,34 @@ type Phase = 'pressing' | 'over';
 
 const TRANSITIONS: Transitions<Phase> = { pressing: ['pressing', 'over'], over: [] };
 /** A guest that is still booting misses its power button. */
-const PRESS_EVERY_US = 2_000_000;
+const BUTTON_PRESS_INTERVAL_US = 2_000_000;
 
 export class PowerButtons {
   readonly #phases = new Phases<Phase>('the shutdown without an agent', TRANSITIONS, 'pressing');
-  readonly #untilUs: number;
+  readonly #deadlineUs: number;
   /** A frozen QEMU does not answer, which must not hold up the others. */
-  readonly #unanswered = new Set<string>();
-  readonly #paused = new Set<string>();
+  readonly #qemusAwaitingReply = new Set<string>();
+  readonly #pausedQemus = new Set<string>();
 
   constructor(untilUs: number) {
-    this.#untilUs = untilUs;
+    this.#deadlineUs = untilUs;
   }
 
   step(input: ButtonInput): readonly ButtonEffect[] {
     if (input.type === 'poll') return this.#poll(input.nowUs, input.qemus);
-    this.#unanswered.delete(input.qemu);
-    if (input.guest === 'paused') this.#paused.add(input.qemu);
-    else this.#paused.delete(input.qemu);
+    this.#qemusAwaitingReply.delete(input.qemu);
+    if (input.guest === 'paused') this.#pausedQemus.add(input.qemu);
+    else this.#pausedQemus.delete(input.qemu);
     return [];
   }
 
   #poll(nowUs: number, qemus: readonly string[]): readonly ButtonEffect[] {
-    const isOver = nowUs >= this.#untilUs || qemus.every((qemu) => this.#paused.has(qemu));
+    const isOver = nowUs >= this.#deadlineUs || qemus.every((qemu) => this.#pausedQemus.has(qemu));
     this.#phases.enter(isOver ? 'over' : 'pressing');
     if (isOver) return [{ type: 'finish' }];
-    const due = qemus.filter((qemu) => !this.#unanswered.has(qemu));
-    for (const qemu of due) this.#unanswered.add(qemu);
-    const presses = due.map((qemu): ButtonEffect => ({ type: 'press', qemu }));
-    return [...presses, { type: 'pollAt', atUs: nowUs + PRESS_EVERY_US }];
+    const qemusToPress = qemus.filter((qemu) => !this.#qemusAwaitingReply.has(qemu));
+    for (const qemu of qemusToPress) this.#qemusAwaitingReply.add(qemu);
+    const presses = qemusToPress.map((qemu): ButtonEffect => ({ type: 'press', qemu }));
+    return [...presses, { type: 'pollAt', atUs: nowUs + BUTTON_PRESS_INTERVAL_US }];
   }
 }

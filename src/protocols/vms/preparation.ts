@@ -2,8 +2,8 @@
 import { DwcpError } from '../../util/errors.ts';
 
 /** Other hosts recognise the refusal by this text, so it must not change. */
-const HINT = 'Choose another host, or remove the cause on that one.';
-const WHY_LENGTH_MAX = 1_000;
+const EMBEDDER_REFUSAL_HINT = 'Choose another host, or remove the cause on that one.';
+const REASON_LENGTH_MAX = 1_000;
 
 /** It has the code of a failed admission check, after which a drain tries another host. */
 export function embedderRefusalError(
@@ -13,14 +13,14 @@ export function embedderRefusalError(
   cause?: unknown,
 ): DwcpError {
   const text = why
-    .slice(0, WHY_LENGTH_MAX)
+    .slice(0, REASON_LENGTH_MAX)
     .replace(/[\p{Cc}\p{Cs}]+/gu, ' ')
     .trim();
   const what = `the program on "${host}" refused "${vm}": ${text}`;
-  return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint: HINT, cause });
+  return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint: EMBEDDER_REFUSAL_HINT, cause });
 }
 
 /** If true, that host has started no process of the VM. */
 export function isRefusedByEmbedder({ code, hint }: DwcpError): boolean {
-  return code === 'ERR_DWCP_INCOMPATIBLE' && hint === HINT;
+  return code === 'ERR_DWCP_INCOMPATIBLE' && hint === EMBEDDER_REFUSAL_HINT;
 }

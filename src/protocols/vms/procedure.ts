@@ -8,7 +8,7 @@ import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { RunEnd } from '../../ports/ownership/wanted.ts';
-import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
+import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec, VmSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import {
@@ -49,13 +49,13 @@ export interface HostKnowledge {
   /** Differs after each boot of this host. */
   readonly bootId: string | null;
   /** This host's reports of ended VMs that the log does not have yet. */
-  readonly pendingEnds: () => ReadonlyMap<string, RunEnd>;
+  readonly unloggedRunEnds: () => ReadonlyMap<string, RunEnd>;
   /**
    * This host has a process of the VM: running, frozen, or unresponsive since the agent started.
    */
   readonly hasProcess: (vm: string) => boolean;
   /** This host is starting or adopting the VM. */
-  readonly isOpening: (vm: string) => boolean;
+  readonly isStartingOrAdopting: (vm: string) => boolean;
   /** The program that embeds dwcp here has to prepare for a VM before it runs. */
   readonly needsPreparation?: () => boolean;
   /** A migration of the VM is under way on this host, whatever the log says by now. */
@@ -64,7 +64,7 @@ export interface HostKnowledge {
   readonly isDefined: (vm: string) => boolean;
   /** Null if the VM has no definition that this release can read. */
   readonly specOf: (vm: string) => StoredSpec | null;
-  readonly disksOf: (spec: StoredSpec) => readonly WrittenDisk[];
+  readonly disksOf: (spec: StoredSpec) => readonly WritableDisk[];
   /** What the VM requires of a host, according to its definition. Fails if it has none. */
   readonly needsOf: (vm: string) => Outcome<VmNeeds>;
   /** Whether the VM may boot on `host`, and from which files. */
@@ -113,7 +113,7 @@ export type VmRequest =
       readonly type: 'findWriters';
       readonly vm: string;
       readonly starter: string;
-      readonly disks: readonly WrittenDisk[];
+      readonly disks: readonly WritableDisk[];
     }
   /** Asks a domain's home to bring its definition in the log up to date. */
   | { readonly type: 'follow'; readonly vm: string }
@@ -261,8 +261,8 @@ export abstract class Procedure<Phase extends string, Result> implements VmCore<
     const { phase } = this;
     assert(phase !== 'ended', 'a procedure that has ended gets no input');
     if (input.type !== 'failed') return this.advance(phase, input);
-    const isOvertaken = this.#isWritingDefinition && input.error.code === 'ERR_DWCP_USAGE';
-    return isOvertaken ? this.onDefinitionConflict(input.error) : this.fail(input.error);
+    const isDefinitionConflict = this.#isWritingDefinition && input.error.code === 'ERR_DWCP_USAGE';
+    return isDefinitionConflict ? this.onDefinitionConflict(input.error) : this.fail(input.error);
   }
 
   /** Another write of the VM's definition came first. A procedure may override this to try again. */

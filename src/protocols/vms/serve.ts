@@ -4,9 +4,9 @@ import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { CheckBoot } from './admission.ts';
 import { bootAction } from './boot.ts';
-import { FindWriters } from './disk-writers.ts';
+import { FindLocalDiskWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/adopt.ts';
-import { Reconcile } from './domains/reconcile.ts';
+import { ReconcileDomain } from './domains/reconcile.ts';
 import { APPLY_TIMEOUT_MS } from './errors.ts';
 import {
   type HostKnowledge,
@@ -18,17 +18,20 @@ import {
   type VmRequest,
 } from './procedure.ts';
 import { Restart } from './restart/restart.ts';
-import { awaitsStop } from './restart/wanted.ts';
-import { DropCopies, FenceForPeer, Takeover, Vouch } from './takeover.ts';
+import { wouldStopChangeState } from './restart/wanted.ts';
+import { AttestFencing, DropCopies, FenceForPeer, Takeover } from './takeover.ts';
 
 /**
  * Under PBFT, a single host must not be able to start or stop a VM on another. Returns null if the
  * request may be served.
  */
-export function refusalOfPeer({ type, vm }: VmRequest, knowledge: HostKnowledge): DwcpError | null {
-  const isProvenHere =
+export function untrustedPeerRefusal(
+  { type, vm }: VmRequest,
+  knowledge: HostKnowledge,
+): DwcpError | null {
+  const isVerifiedLocally =
     type === 'admit' || type === 'inherit' || type === 'vouch' || type === 'dropCopies';
-  if (isProvenHere || trustsPeers(knowledge)) return null;
+  if (isVerifiedLocally || trustsPeers(knowledge)) return null;
   const what = `"${knowledge.self}" accepts no requests from other hosts while the cluster runs pbft (Byzantine fault tolerance), so that one compromised host cannot start or stop VMs on another`;
   // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
   const hint =
@@ -49,15 +52,15 @@ export function procedureFor(request: VmRequest, knowledge: HostKnowledge): VmCo
     case 'guard':
       return new GuardDomain(request.vm, request.uuid, request.adopter, knowledge);
     case 'findWriters':
-      return new FindWriters(request, knowledge);
+      return new FindLocalDiskWriters(request, knowledge);
     case 'follow':
-      return new Reconcile(request.vm, knowledge);
+      return new ReconcileDomain(request.vm, knowledge);
     case 'inherit':
       return new Takeover(request.vm, knowledge);
     case 'fence':
       return new FenceForPeer(request.vm, knowledge);
     case 'vouch':
-      return new Vouch(request.vm, request.heir, knowledge);
+      return new AttestFencing(request.vm, request.heir, knowledge);
     case 'dropCopies':
       return new DropCopies(request.vm, knowledge);
     case 'stop':
@@ -159,7 +162,9 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
   #hasEnded(): boolean {
     const { vm, knowledge } = this;
     return (
-      this.#request.type !== 'giveUp' && !knowledge.hasProcess(vm) && awaitsStop(vm, knowledge)
+      this.#request.type !== 'giveUp' &&
+      !knowledge.hasProcess(vm) &&
+      wouldStopChangeState(vm, knowledge)
     );
   }
 }

@@ -3,7 +3,7 @@
 import type { VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
-import { type Cluster, hostOf } from '../placement/cluster.ts';
+import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
 import { restartNoLongerWantedError } from './boot.ts';
 import { secondCopyRefusal } from './choice.ts';
@@ -43,14 +43,14 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 export class Start extends Procedure<Phase, VmPlace> {
   /** The host that was told to boot the VM, if it came to that. */
   bootHost: string | null = null;
-  readonly #wanted: string | undefined;
-  readonly #failedOn: readonly string[] | undefined;
+  readonly #requestedHost: string | undefined;
+  readonly #failedHosts: readonly string[] | undefined;
   #search: HostSearch | null = null;
   /** The VM's owner when no host had a process of it. */
   #owner: string | null = null;
   /** The host that is being asked, and then boots the VM. */
-  #host = '';
-  #hasFollowed = false;
+  #candidateHost = '';
+  #hasSyncedDefinition = false;
 
   /** `failedOn` makes it a restart, which avoids the hosts that could not boot the VM. */
   constructor(
@@ -60,8 +60,8 @@ export class Start extends Procedure<Phase, VmPlace> {
     failedOn?: readonly string[],
   ) {
     super(vm, knowledge, TRANSITIONS);
-    this.#wanted = wanted;
-    this.#failedOn = failedOn;
+    this.#requestedHost = wanted;
+    this.#failedHosts = failedOn;
   }
 
   /** A host's program is asked only once that host is chosen, so its refusal comes this late. */
@@ -69,13 +69,13 @@ export class Start extends Procedure<Phase, VmPlace> {
     if (input.type !== 'failed' || this.#search === null || !isRefusedByEmbedder(input.error))
       return super.step(input);
     return this.#tryCandidate(
-      this.#search.onAdmitAnswer(this.#host, { ...input, type: 'refused' }),
+      this.#search.onAdmitAnswer(this.#candidateHost, { ...input, type: 'refused' }),
     );
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
     const { vm, knowledge } = this;
-    const host = this.#host;
+    const host = this.#candidateHost;
     switch (phase) {
       case 'new':
       case 'following':
@@ -109,19 +109,19 @@ export class Start extends Procedure<Phase, VmPlace> {
     const refusal = secondCopyRefusal(vm, owner, cluster);
     if (refusal !== null) return this.fail(refusal);
     const { facts, diskHost, home } = needs.value;
-    if (home && !this.#hasFollowed && hostOf(cluster, home) !== undefined) {
+    if (home && !this.#hasSyncedDefinition && findHostFacts(cluster, home) !== undefined) {
       // A `virsh edit` of a moment ago must count.
-      this.#hasFollowed = true;
+      this.#hasSyncedDefinition = true;
       const request = { type: 'follow', vm } as const;
       return this.enter('following', { type: 'askAll', hosts: [home], request });
     }
     const wanted =
-      this.#wanted ?? (trustsPeers(knowledge) ? (diskHost ?? undefined) : knowledge.self);
+      this.#requestedHost ?? (trustsPeers(knowledge) ? (diskHost ?? undefined) : knowledge.self);
     this.#owner = owner;
     this.#search = new HostSearch(
       facts,
       cluster,
-      { wanted, avoided: this.#failedOn ?? [] },
+      { requestedHost: wanted, avoidedHosts: this.#failedHosts ?? [] },
       knowledge,
     );
     return this.#tryCandidate(this.#search.next());
@@ -130,22 +130,22 @@ export class Start extends Procedure<Phase, VmPlace> {
   #tryCandidate(candidate: Outcome<Candidate>): VmEffects<VmPlace> {
     if (!candidate.ok) return this.fail(candidate.error);
     const { host, isChosen } = candidate.value;
-    this.#host = host;
+    this.#candidateHost = host;
     if (!isChosen) return this.enter('admitting', { type: 'admit', host });
     const [vm, owner] = [this.vm, this.#owner];
-    if (this.#failedOn && !isRestartWanted(vm, this.knowledge))
+    if (this.#failedHosts && !isRestartWanted(vm, this.knowledge))
       return this.fail(restartNoLongerWantedError(vm));
-    if (owner === null || owner === this.#host) return this.#boot();
+    if (owner === null || owner === this.#candidateHost) return this.#boot();
     return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });
   }
 
   #boot(): VmEffects<VmPlace> {
-    this.bootHost = this.#host;
-    const request = { type: this.#failedOn ? 'restart' : 'start', vm: this.vm } as const;
-    return this.enter('booting', { type: 'ask', host: this.#host, request });
+    this.bootHost = this.#candidateHost;
+    const request = { type: this.#failedHosts ? 'restart' : 'start', vm: this.vm } as const;
+    return this.enter('booting', { type: 'ask', host: this.#candidateHost, request });
   }
 
   #isApplied(): boolean {
-    return this.knowledge.log().get(this.vm)?.owner === this.#host;
+    return this.knowledge.log().get(this.vm)?.owner === this.#candidateHost;
   }
 }

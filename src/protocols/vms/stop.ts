@@ -10,10 +10,10 @@ import { shellQuote } from '../../util/input/name.ts';
 import { secondCopyRefusal } from './choice.ts';
 import {
   APPLY_TIMEOUT_MS,
-  IS_STARTING,
   notConfirmedError,
   stillStartingError,
   unknownVmError,
+  VM_STARTING_REASON,
 } from './errors.ts';
 import {
   type HostKnowledge,
@@ -24,7 +24,7 @@ import {
   type VmInput,
   type VmRequest,
 } from './procedure.ts';
-import { awaitsStop, isStopping, lastRunEnd } from './restart/wanted.ts';
+import { isStopping, lastRunEnd, wouldStopChangeState } from './restart/wanted.ts';
 
 type Phase = 'searching' | 'surveying' | 'stopping' | 'awaitingLog';
 
@@ -40,10 +40,10 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 export class Stop extends Procedure<Phase, VmPlace> {
   readonly #options: StopOptions;
   /** The VM's owner and epoch when the command arrived. */
-  #host = '';
+  #ownerHost = '';
   #epoch = 0;
   /** The owner is away, but had reported that the VM ended. So only its wanted state is left to change. */
-  #isOwnerAway = false;
+  #endedOnAbsentOwner = false;
 
   constructor(vm: string, options: StopOptions, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
@@ -52,14 +52,14 @@ export class Stop extends Procedure<Phase, VmPlace> {
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
     const { vm } = this;
-    const host = this.#host;
+    const host = this.#ownerHost;
     switch (phase) {
       case 'new':
         return this.#mayBePreparing() ? this.#search() : this.#begin();
       case 'searching': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         const starter = input.cluster.hosts.find(({ vms }) =>
-          vms.some(({ name, held }) => name === vm && held === IS_STARTING),
+          vms.some(({ name, held }) => name === vm && held === VM_STARTING_REASON),
         );
         return starter ? this.fail(stillStartingError(vm, starter.name)) : this.#begin();
       }
@@ -70,7 +70,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
         const refusal = this.#options.alreadyOff
           ? secondCopyRefusal(vm, host, input.cluster)
           : null;
-        this.#isOwnerAway = this.#hasEndedOnAbsentHost();
+        this.#endedOnAbsentOwner = this.#hasEndedOnAbsentHost();
         return refusal === null ? this.#sendStopRequest() : this.fail(refusal);
       }
       case 'stopping':
@@ -91,12 +91,13 @@ export class Stop extends Procedure<Phase, VmPlace> {
   #mayBePreparing(): boolean {
     const { vm, knowledge } = this;
     if (knowledge.needsPreparation?.() !== true) return false;
-    return knowledge.log().get(vm) === null && !awaitsStop(vm, knowledge);
+    return knowledge.log().get(vm) === null && !wouldStopChangeState(vm, knowledge);
   }
 
   #search(): VmEffects<VmPlace> {
     const { vm, knowledge } = this;
-    if (knowledge.isOpening(vm)) return this.fail(stillStartingError(vm, knowledge.self));
+    if (knowledge.isStartingOrAdopting(vm))
+      return this.fail(stillStartingError(vm, knowledge.self));
     return knowledge.isDefined(vm) ? this.enter('searching', { type: 'survey' }) : this.#begin();
   }
 
@@ -104,7 +105,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const { log, self, isLinked } = this.knowledge;
     const entry = log().get(this.vm) ?? this.#lastRun();
     if (entry === null) return this.fail(unknownVmError(this.vm, []));
-    this.#host = entry.owner;
+    this.#ownerHost = entry.owner;
     this.#epoch = entry.epoch;
     // In a large cluster, this host may have no link to the owner yet. Collecting the state of all
     // hosts (`survey`) opens one.
@@ -117,23 +118,26 @@ export class Stop extends Procedure<Phase, VmPlace> {
   #lastRun(): { readonly owner: string; readonly epoch: number } | null {
     const { vm, knowledge } = this;
     const history = knowledge.log().histories.get(vm);
-    if (history === null || !(knowledge.hasAutostart(vm) || awaitsStop(vm, knowledge))) return null;
+    if (history === null || !(knowledge.hasAutostart(vm) || wouldStopChangeState(vm, knowledge)))
+      return null;
     const { lastOwner, lastEpoch } = history;
-    const isSettledHere =
-      awaitsStop(vm, knowledge) && trustsPeers(knowledge) && !knowledge.isLinked(lastOwner);
-    return { owner: isSettledHere ? knowledge.self : lastOwner, epoch: lastEpoch };
+    const isHandledLocally =
+      wouldStopChangeState(vm, knowledge) &&
+      trustsPeers(knowledge) &&
+      !knowledge.isLinked(lastOwner);
+    return { owner: isHandledLocally ? knowledge.self : lastOwner, epoch: lastEpoch };
   }
 
   #hasEndedOnAbsentHost(): boolean {
     const { vm, knowledge } = this;
     const end = lastRunEnd(vm, knowledge);
     const hasEnded =
-      awaitsStop(vm, knowledge) && end?.epoch === this.#epoch && end.ending !== 'fenced';
+      wouldStopChangeState(vm, knowledge) && end?.epoch === this.#epoch && end.ending !== 'fenced';
     return (
       hasEnded &&
       trustsPeers(knowledge) &&
-      this.#host !== knowledge.self &&
-      !knowledge.isLinked(this.#host)
+      this.#ownerHost !== knowledge.self &&
+      !knowledge.isLinked(this.#ownerHost)
     );
   }
 
@@ -144,7 +148,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const request: VmRequest = alreadyOff
       ? { type: 'alreadyOff', vm, epoch }
       : { type: 'stop', vm, force, epoch };
-    const host = this.#isOwnerAway ? this.knowledge.self : this.#host;
+    const host = this.#endedOnAbsentOwner ? this.knowledge.self : this.#ownerHost;
     return this.enter('stopping', { type: 'ask', host, request });
   }
 
@@ -153,7 +157,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
    * been started again.
    */
   #isApplied(): boolean {
-    if (this.#isOwnerAway && isStopping(this.vm, this.knowledge)) return true;
+    if (this.#endedOnAbsentOwner && isStopping(this.vm, this.knowledge)) return true;
     const entry = this.knowledge.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);
   }

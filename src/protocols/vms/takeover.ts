@@ -6,8 +6,8 @@
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
-import { bootAction, refusalOfHost, restartNoLongerWantedError } from './boot.ts';
-import { COMMAND_FAILED } from './host-fencer.ts';
+import { bootAction, hostUnavailableRefusal, restartNoLongerWantedError } from './boot.ts';
+import { FENCING_FAILED_CODE } from './host-fencer.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -37,7 +37,7 @@ const TAKEOVER_TRANSITIONS: ProcedureTransitions<TakeoverPhase> = {
 };
 
 export class Takeover extends Procedure<TakeoverPhase, void> {
-  #proof: FenceProof | null = null;
+  #fenceProof: FenceProof | null = null;
   /** Set while peers are asked to fence, because this host's own command has failed. */
   #peerFencing: { readonly failure: DwcpError; readonly remainingPeers: string[] } | null = null;
 
@@ -48,7 +48,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   override step(input: VmInput): VmEffects<void> {
     if (input.type !== 'failed' || this.phase !== 'fencing') return super.step(input);
     const { self, log, isLinked } = this.knowledge;
-    if (input.error.code === COMMAND_FAILED && trustsPeers(this.knowledge)) {
+    if (input.error.code === FENCING_FAILED_CODE && trustsPeers(this.knowledge)) {
       const hosts = log()
         .hosts.list()
         .map(({ host }) => host);
@@ -77,10 +77,10 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
         assert(input.type === 'fenced', 'fencing is answered with a proof');
         return this.#claim(input.proof);
       case 'preparing':
-        assert(this.#proof !== null, 'the owner was fenced before the preparation');
-        if (hasReturned(this.#proof, this.knowledge))
-          return this.fail(ownerReturnedError(this.vm, this.#proof.owner));
-        return this.#claim(this.#proof);
+        assert(this.#fenceProof !== null, 'the owner was fenced before the preparation');
+        if (hasOwnerRestarted(this.#fenceProof, this.knowledge))
+          return this.fail(ownerReturnedError(this.vm, this.#fenceProof.owner));
+        return this.#claim(this.#fenceProof);
       case 'claiming':
         return this.#boot();
       case 'booting':
@@ -92,13 +92,13 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   }
 
   #claim(proof: FenceProof): VmEffects<void> {
-    this.#proof = proof;
+    this.#fenceProof = proof;
     const { vm, knowledge } = this;
     // Check again that the VM can boot here, since powering off its owner may have taken a minute.
     // If it cannot, ownership stays unchanged until the next failover attempt.
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
-    const hostRefusal = refusalOfHost(knowledge);
+    const hostRefusal = hostUnavailableRefusal(knowledge);
     if (hostRefusal !== null) return this.fail(hostRefusal);
     // After the fencing, so that the program may take what the old process had. Before the claim,
     // so that another host can still take the VM after a refusal.
@@ -119,12 +119,12 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
 
   #boot(): VmEffects<void> {
     const { vm, knowledge } = this;
-    assert(this.#proof !== null, 'the owner was fenced before the claim');
-    if (hasReturned(this.#proof, knowledge))
-      return this.fail(ownerReturnedError(vm, this.#proof.owner));
+    assert(this.#fenceProof !== null, 'the owner was fenced before the claim');
+    if (hasOwnerRestarted(this.#fenceProof, knowledge))
+      return this.fail(ownerReturnedError(vm, this.#fenceProof.owner));
     // Do not boot if the VM was stopped or taken by another host right after this host took it
     // over. Booting registers the VM again, which would undo such a stop.
-    if (knowledge.log().get(vm)?.epoch !== this.#proof.epoch + 1)
+    if (knowledge.log().get(vm)?.epoch !== this.#fenceProof.epoch + 1)
       return this.fail(failoverSupersededError(vm));
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
@@ -132,7 +132,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     return this.enter('booting', {
       ...boot,
       isChecked: true,
-      failoverEpoch: this.#proof.epoch + 1,
+      failoverEpoch: this.#fenceProof.epoch + 1,
     });
   }
 
@@ -148,7 +148,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   }
 }
 
-const FENCE_FOR_PEER: ProcedureTransitions<'catchingUp' | 'fencing'> = {
+const FENCE_FOR_PEER_TRANSITIONS: ProcedureTransitions<'catchingUp' | 'fencing'> = {
   new: ['catchingUp'],
   catchingUp: ['fencing', 'ended'],
   fencing: ['ended'],
@@ -158,7 +158,7 @@ const FENCE_FOR_PEER: ProcedureTransitions<'catchingUp' | 'fencing'> = {
 /** Fences for a failover target that cannot. This host must have seen the owner dead itself. */
 export class FenceForPeer extends Procedure<'catchingUp' | 'fencing', FenceProof> {
   constructor(vm: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, FENCE_FOR_PEER);
+    super(vm, knowledge, FENCE_FOR_PEER_TRANSITIONS);
   }
 
   protected advance(
@@ -172,9 +172,9 @@ export class FenceForPeer extends Procedure<'catchingUp' | 'fencing', FenceProof
   }
 }
 
-type VouchPhase = 'catchingUp' | 'fencing' | 'vouching';
+type AttestFencingPhase = 'catchingUp' | 'fencing' | 'vouching';
 
-const VOUCH_TRANSITIONS: ProcedureTransitions<VouchPhase> = {
+const VOUCH_TRANSITIONS: ProcedureTransitions<AttestFencingPhase> = {
   new: ['catchingUp'],
   catchingUp: ['fencing', 'ended'],
   fencing: ['vouching', 'ended'],
@@ -182,21 +182,21 @@ const VOUCH_TRANSITIONS: ProcedureTransitions<VouchPhase> = {
   ended: [],
 };
 
-const VOUCH_TIMEOUT_MS = 10_000;
+const ATTESTATION_TIMEOUT_MS = 10_000;
 
 /**
  * A voter's part in a failover under PBFT: it powers off the VM's owner itself, and then states in
  * the replicated log that the host `target` may take over the VM.
  */
-export class Vouch extends Procedure<VouchPhase, void> {
-  readonly #target: string;
+export class AttestFencing extends Procedure<AttestFencingPhase, void> {
+  readonly #takeoverHost: string;
 
   constructor(vm: string, target: string, knowledge: HostKnowledge) {
     super(vm, knowledge, VOUCH_TRANSITIONS);
-    this.#target = target;
+    this.#takeoverHost = target;
   }
 
-  protected advance(phase: VouchPhase | 'new', input: VmInput): VmEffects<void> {
+  protected advance(phase: AttestFencingPhase | 'new', input: VmInput): VmEffects<void> {
     const { vm, knowledge } = this;
     switch (phase) {
       case 'new':
@@ -208,8 +208,12 @@ export class Vouch extends Procedure<VouchPhase, void> {
       case 'fencing': {
         assert(input.type === 'fenced', 'fencing is answered with a proof');
         const claimFields = { vm, epoch: input.proof.epoch, host: knowledge.self };
-        const command = { type: 'vouch', ...claimFields, inFavourOf: this.#target } as const;
-        return this.enter('vouching', { type: 'propose', command, timeoutMs: VOUCH_TIMEOUT_MS });
+        const command = { type: 'vouch', ...claimFields, inFavourOf: this.#takeoverHost } as const;
+        return this.enter('vouching', {
+          type: 'propose',
+          command,
+          timeoutMs: ATTESTATION_TIMEOUT_MS,
+        });
       }
       case 'vouching':
         return this.succeed();
@@ -231,12 +235,12 @@ export class DropCopies extends Procedure<'dropping', void> {
 
   protected advance(phase: 'dropping' | 'new'): VmEffects<void> {
     const from = this.knowledge.log().get(this.vm)?.owner ?? '';
-    const isDue = phase === 'new' && this.knowledge.deadHosts().includes(from);
-    return isDue ? this.enter('dropping', { type: 'dropCopies', from }) : this.succeed();
+    const shouldDropCopies = phase === 'new' && this.knowledge.deadHosts().includes(from);
+    return shouldDropCopies ? this.enter('dropping', { type: 'dropCopies', from }) : this.succeed();
   }
 }
 
-function hasReturned({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
+function hasOwnerRestarted({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
   return log().bootOf(owner)?.bootCount !== bootCount;
 }
 

@@ -31,7 +31,7 @@ export interface BootFacts {
   readonly files: readonly string[];
   readonly sharedDisks: readonly string[];
   /** Whether the VM could start here even if none of its disks were proven shared. */
-  readonly isAtItsDisks: boolean;
+  readonly canStartWithoutProof: boolean;
   /** The revision of the VM's history at which an operator declared its disks current. */
   readonly currentAt: number | undefined;
 }
@@ -40,7 +40,7 @@ export function volumesToCheck(boot: BootFacts, record: VolumeRecord): readonly 
   if ((boot.currentAt ?? -1) >= record.revision) return [];
   const isHome = record.host === boot.host;
   return record.volumes.filter(({ file, identity: { issued, probe } }) => {
-    if (needsProof(boot, record, file)) return true;
+    if (needsIdentityProof(boot, record, file)) return true;
     if (isCephImage(file)) return !isHome;
     // At home a new inode alone is a restored image, but a device's name may go to another disk.
     if (isHome && issued.length > 0) return boot.files.includes(file);
@@ -49,7 +49,10 @@ export function volumesToCheck(boot: BootFacts, record: VolumeRecord): readonly 
 }
 
 /** The backing files under shared images. A plain QEMU VM's definition has the undeclared ones. */
-export function backingToCheck(boot: BootFacts, record: VolumeRecord): readonly BackingVolume[] {
+export function backingVolumesToCheck(
+  boot: BootFacts,
+  record: VolumeRecord,
+): readonly BackingVolume[] {
   if (record.host === boot.host || (boot.currentAt ?? -1) >= record.revision) return [];
   const isDeclared = (file: string): boolean => isDeclaredShared(file, boot.sharedDisks);
   return record.backing
@@ -66,7 +69,8 @@ export function refusalOfVolume(
 ): DwcpError | null {
   const { vm, host } = boot;
   const verdict = compareVolumeIdentity(identity, foundVolume);
-  if (needsProof(boot, record, file) ? verdict === 'same' : verdict !== 'different') return null;
+  if (needsIdentityProof(boot, record, file) ? verdict === 'same' : verdict !== 'different')
+    return null;
   const hasOnlyLostProbe =
     record.host === host && foundVolume && hasSameInode(identity, foundVolume.identity);
   if (hasOnlyLostProbe) return null;
@@ -85,8 +89,14 @@ export function wrongVolumeError(
 }
 
 /** No operator has vouched for this volume, so only its identity lets the VM start here. */
-function needsProof(boot: BootFacts, { provenShared }: VolumeRecord, file: string): boolean {
+function needsIdentityProof(
+  boot: BootFacts,
+  { provenShared }: VolumeRecord,
+  file: string,
+): boolean {
   return (
-    !boot.isAtItsDisks && provenShared.includes(file) && !isDeclaredShared(file, boot.sharedDisks)
+    !boot.canStartWithoutProof &&
+    provenShared.includes(file) &&
+    !isDeclaredShared(file, boot.sharedDisks)
   );
 }

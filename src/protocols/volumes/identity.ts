@@ -2,7 +2,7 @@
  * Compares volumes across hosts. Sharing a volume needs proof that it is the same, and overwriting
  * one needs proof that it is not. Between the two, nothing is known.
  */
-import type { FoundVolume, Samples, VolumeIdentity } from '../../ports/volumes.ts';
+import type { FoundVolume, VolumeIdentity, VolumeSamples } from '../../ports/volumes.ts';
 
 export const VERDICTS = ['same', 'different', 'unknown', 'missing'] as const;
 export type Verdict = (typeof VERDICTS)[number];
@@ -31,7 +31,7 @@ export function compareVolumeIdentity(
  * Whether a volume that a running VM has open has lost its probe, or moved to other disks. Another
  * file under its path, as after a lost mount, must not take its place in the log.
  */
-export function needsRenewal(
+export function needsIdentityRenewal(
   knownIdentity: VolumeIdentity,
   foundVolume: FoundVolume | null,
   localId?: string,
@@ -39,11 +39,12 @@ export function needsRenewal(
   if (foundVolume === null || compareVolumeIdentity(knownIdentity, foundVolume) !== 'different')
     return false;
   if (!knownIdentity.isDevice && foundVolume.localId === localId) return true;
-  const topOf = (name: string): string | undefined => /\/LVM-[^/]*$/.exec(name)?.[0];
-  const isSameTop = (a: string, b: string): boolean => (topOf(a) ?? a) === topOf(b);
+  const lvmVolumeNameOf = (name: string): string | undefined => /\/LVM-[^/]*$/.exec(name)?.[0];
+  const isSameLvmVolume = (a: string, b: string): boolean =>
+    (lvmVolumeNameOf(a) ?? a) === lvmVolumeNameOf(b);
   return (
     hasSameInode(knownIdentity, foundVolume.identity) ||
-    anyNamePairMatches(knownIdentity, foundVolume.identity, isSameTop)
+    anyNamePairMatches(knownIdentity, foundVolume.identity, isSameLvmVolume)
   );
 }
 
@@ -60,11 +61,15 @@ export function overlaps(one: VolumeIdentity, other: VolumeIdentity): boolean {
  * Whether a target may be the volume that the log knows as `used`. Unrelated file systems have equal
  * inode numbers, so without birth times a probe decides, or else dwcp's own record of the target.
  */
-export function mayHold(target: FoundVolume, used: VolumeIdentity, isForeign: boolean): boolean {
+export function mayBeUsedVolume(
+  target: FoundVolume,
+  used: VolumeIdentity,
+  isForeign: boolean,
+): boolean {
   const { identity } = target;
-  const isOnlyNumber =
+  const matchesByInodeOnly =
     hasSameInode(used, identity) && !(used.inode?.bornNs && identity.inode?.bornNs);
-  if (!isOnlyNumber) return overlaps(used, identity);
+  if (!matchesByInodeOnly) return overlaps(used, identity);
   const verdict = compareVolumeIdentity(used, target);
   return verdict === 'unknown' ? isForeign : verdict === 'same';
 }
@@ -75,7 +80,7 @@ export function areComparable(one: VolumeIdentity, other: VolumeIdentity): boole
   return haveInodes || anyNamePairMatches(one, other, (a, b) => schemeOf(a) === schemeOf(b));
 }
 
-export function isIdentified({ issued, inode }: VolumeIdentity): boolean {
+export function hasStorageIdentity({ issued, inode }: VolumeIdentity): boolean {
   return issued.length > 0 || inode !== null;
 }
 
@@ -86,7 +91,10 @@ export function hasSameInode({ inode: a }: VolumeIdentity, { inode: b }: VolumeI
 }
 
 /** The positions of those `digests` that `samples` does not confirm. */
-export function differingSamples(digests: readonly string[], samples: Samples): readonly number[] {
+export function differingSampleIndexes(
+  digests: readonly string[],
+  samples: VolumeSamples,
+): readonly number[] {
   return digests.flatMap((digest, at) => (samples.digests[at] === digest ? [] : at));
 }
 

@@ -4,14 +4,14 @@
  */
 import type { ImageRecord } from '../../ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
-import type { FoundVolume, Samples, SourceVolume, UsedVolume } from '../../ports/volumes.ts';
+import type { FoundVolume, SourceVolume, UsedVolume, VolumeSamples } from '../../ports/volumes.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { areComparable, overlaps } from './identity.ts';
 
 export interface TargetEvidence {
   readonly found: FoundVolume;
   /** Null if the target was not read, or cannot be read past the page cache. */
-  readonly samples: Samples | null;
+  readonly samples: VolumeSamples | null;
   /** The migrating VM's volumes. Empty if its source runs an older release. */
   readonly sources: readonly SourceVolume[];
   readonly sourceEpoch: number;
@@ -45,8 +45,8 @@ export function objectionToUse(
 /** The objection to a target that is not proven to be another volume than the source. */
 export function objectionToOverwrite(disk: CopiedDisk, evidence: TargetEvidence): Objection | null {
   const { found, samples, sources } = evidence;
-  const source = sourceOf(disk, evidence);
-  if (areIdentified(disk, evidence)) return null;
+  const source = sourceVolumeOf(disk, evidence);
+  if (hasComparableIdentities(disk, evidence)) return null;
   // An older source tells nothing, and relies on QEMU's lock, which only a file shows to this host.
   if (source === undefined && !found.identity.isDevice) return null;
   const objectionFor = (what: string): Objection => ({
@@ -79,10 +79,10 @@ export function isUnchangedFormerDevice(
   const isUnwritten =
     samples.isWhole || (found.writes !== undefined && found.writes === record.writes);
   if (!isUnwritten && !disk.mayOverwrite) return false;
-  if (record.epoch === sourceEpoch || areIdentified(disk, evidence)) return true;
+  if (record.epoch === sourceEpoch || hasComparableIdentities(disk, evidence)) return true;
   // The disk may have returned to this volume through a third host. A volume that has not changed
   // since it was left would then read the same on the source.
-  return (sourceOf(disk, evidence)?.samples ?? samples).summary !== samples.summary;
+  return (sourceVolumeOf(disk, evidence)?.samples ?? samples).summary !== samples.summary;
 }
 
 /** Whether the device passed these checks for an unfinished copy from the VM's present host. */
@@ -100,11 +100,11 @@ function shareOrCopyHint({ name, file }: CopiedDisk): string {
   return `If both hosts see one volume as ${file}, pass --disk ${name}=shared, or declare it with --shared-disk ${shellQuote(file)}. Otherwise name a new file, or a new and zeroed volume: --disk ${name}=PATH.`;
 }
 
-function areIdentified(disk: CopiedDisk, evidence: TargetEvidence): boolean {
-  const source = sourceOf(disk, evidence);
+function hasComparableIdentities(disk: CopiedDisk, evidence: TargetEvidence): boolean {
+  const source = sourceVolumeOf(disk, evidence);
   return source !== undefined && areComparable(source.identity, evidence.found.identity);
 }
 
-function sourceOf(disk: CopiedDisk, { sources }: TargetEvidence): SourceVolume | undefined {
+function sourceVolumeOf(disk: CopiedDisk, { sources }: TargetEvidence): SourceVolume | undefined {
   return sources.find(({ file }) => file === disk.file);
 }

@@ -11,13 +11,13 @@ import { ByteWriter } from '../raft-log/byte-writer.ts';
 import { crc32c } from '../raft-log/crc32c.ts';
 import { SECTOR_BYTES } from '../raft-log/formats/batch-format.ts';
 
-const MARK = new TextEncoder().encode('DWCPPBWR');
-const WRITE_HEADER_BYTES = MARK.length + 8;
+const WRITE_MAGIC = new TextEncoder().encode('DWCPPBWR');
+const WRITE_HEADER_BYTES = WRITE_MAGIC.length + 8;
 const RECORD_HEADER_BYTES = 8;
 
 export function encodeWrite(offset: number, records: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter();
-  writer.raw(MARK);
+  writer.raw(WRITE_MAGIC);
   writer.u64(offset);
   for (const record of records) {
     writer.u32(record.length);
@@ -30,9 +30,9 @@ export function encodeWrite(offset: number, records: readonly Uint8Array[]): Uin
 export interface DecodedWrites {
   readonly records: readonly Uint8Array[];
   /** The byte offset at which the last whole record ends. */
-  readonly endsAt: number;
+  readonly endOffset: number;
   /**
-   * True if the bytes after `endsAt` are corrupt, and not just a last write cut short by a crash.
+   * True if the bytes after `endOffset` are corrupt, and not just a last write cut short by a crash.
    */
   readonly isDamaged: boolean;
 }
@@ -42,7 +42,7 @@ export function decodeWrites(bytes: Uint8Array): DecodedWrites {
   let at = 0;
   let isFirstWrite = true;
   while (at < bytes.length) {
-    if (isWriteAt(bytes, at)) {
+    if (isWriteHeaderAt(bytes, at)) {
       isFirstWrite = at === 0;
       at += WRITE_HEADER_BYTES;
       continue;
@@ -51,17 +51,18 @@ export function decodeWrites(bytes: Uint8Array): DecodedWrites {
     // Stop at a record of length 0. No real record is empty, but a run of zero bytes would parse as
     // one, with a valid checksum.
     if (end === at + RECORD_HEADER_BYTES) break;
-    if (end === null || crcOf(bytes, at) !== crc32c(bytes, at + RECORD_HEADER_BYTES, end)) break;
+    if (end === null || storedCrcAt(bytes, at) !== crc32c(bytes, at + RECORD_HEADER_BYTES, end))
+      break;
     records.push(bytes.slice(at + RECORD_HEADER_BYTES, end));
     at = end;
   }
-  const isDamaged = at < bytes.length && !isCutShort(bytes, at, isFirstWrite);
-  return { records, endsAt: at, isDamaged };
+  const isDamaged = at < bytes.length && !isTornLastWrite(bytes, at, isFirstWrite);
+  return { records, endOffset: at, isDamaged };
 }
 
-function isWriteAt(bytes: Uint8Array, at: number): boolean {
-  if (!MARK.every((byte, index) => bytes[at + index] === byte)) return false;
-  return new ByteReader(bytes, at + MARK.length).u64() === at;
+function isWriteHeaderAt(bytes: Uint8Array, at: number): boolean {
+  if (!WRITE_MAGIC.every((byte, index) => bytes[at + index] === byte)) return false;
+  return new ByteReader(bytes, at + WRITE_MAGIC.length).u64() === at;
 }
 
 /** The offset at which the record ends, or null if the data ends first. */
@@ -70,14 +71,14 @@ function endOfRecord(bytes: Uint8Array, at: number): number | null {
   return bytes.length - at < RECORD_HEADER_BYTES || end > bytes.length ? null : end;
 }
 
-function crcOf(bytes: Uint8Array, at: number): number {
+function storedCrcAt(bytes: Uint8Array, at: number): number {
   return new ByteReader(bytes, at + 4).u32();
 }
 
 /** Whether this is a torn last write: no write follows, and part of the record was never written. */
-function isCutShort(bytes: Uint8Array, at: number, isFirstWrite: boolean): boolean {
+function isTornLastWrite(bytes: Uint8Array, at: number, isFirstWrite: boolean): boolean {
   for (let next = at + 1; next < bytes.length; next += 1) {
-    if (bytes[next] === MARK[0] && isWriteAt(bytes, next)) return false;
+    if (bytes[next] === WRITE_MAGIC[0] && isWriteHeaderAt(bytes, next)) return false;
   }
   const end = endOfRecord(bytes, at);
   if (end === null || bytes[end - 1] === 0) return true;

@@ -4,15 +4,15 @@ import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { OpenedPbftLog, PbftLog } from '../../protocols/pbft/log-storage.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
+import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
 import { openEraDisk } from '../era-disk.ts';
 import { createDurably } from '../raft-log/durable-file.ts';
-import { type Step, steps } from '../raft-log/steps.ts';
+import { runInSequence, type Step } from '../raft-log/steps.ts';
 import { decodeWrites, encodeWrite } from './frames.ts';
 import { decodeRecord, encodeRecord } from './record-codec.ts';
 
-const DIRECTORY = 'pbft/';
-const FILE = /^pbft\/(\d{12})\.log$/;
+const PBFT_LOG_DIRECTORY = 'pbft/';
+const LOG_FILE_PATTERN = /^pbft\/(\d{12})\.log$/;
 
 export function openPbftLogOfEra(disk: Disk, era: number, done: Completion<OpenedPbftLog>): void {
   openEraDisk(disk, era, 'pbft', (eraDisk) =>
@@ -21,29 +21,32 @@ export function openPbftLogOfEra(disk: Disk, era: number, done: Completion<Opene
 }
 
 export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
-  disk.list(DIRECTORY, (listing) => {
+  disk.list(PBFT_LOG_DIRECTORY, (listing) => {
     if (!listing.ok) return done(listing);
-    const files = listing.value.filter(({ name }) => FILE.test(name));
-    const last = files.at(-1);
-    if (last === undefined) {
+    const files = listing.value.filter(({ name }) => LOG_FILE_PATTERN.test(name));
+    const newestFile = files.at(-1);
+    if (newestFile === undefined) {
       const log = new FilePbftLog(disk, 0, 0);
       return log.write([], true, (writeOutcome) =>
         done(writeOutcome.ok ? succeeded({ log, records: [] }) : writeOutcome),
       );
     }
-    disk.readAt(last.name, 0, last.size, (read) => {
-      const outcome = read.ok ? toOpenedLog(disk, last, read.value) : read;
+    disk.readAt(newestFile.name, 0, newestFile.size, (read) => {
+      const outcome = read.ok ? toOpenedLog(disk, newestFile, read.value) : read;
       if (!outcome.ok) return done(outcome);
       // Older files remain if a crash came after a checkpoint was written but before its
       // predecessor was removed.
-      const older = files.slice(0, -1).map(
+      const removeOlderFiles = files.slice(0, -1).map(
         ({ name }): Step =>
           (next) =>
             disk.remove(name, next),
       );
       // Truncate a torn write, or new records would be appended after the torn bytes.
-      const cut: Step = (next) => disk.truncate(last.name, outcome.value.endsAt, next);
-      steps([...older, cut], (tidied) => done(tidied.ok ? outcome : tidied));
+      const truncateTornTail: Step = (next) =>
+        disk.truncate(newestFile.name, outcome.value.endsAt, next);
+      runInSequence([...removeOlderFiles, truncateTornTail], (tidied) =>
+        done(tidied.ok ? outcome : tidied),
+      );
     });
   });
 }
@@ -53,13 +56,13 @@ function toOpenedLog(
   { name }: DiskFile,
   bytes: Uint8Array,
 ): Outcome<OpenedPbftLog & { readonly endsAt: number }> {
-  const { records: decodedRecords, endsAt, isDamaged } = decodeWrites(bytes);
+  const { records: decodedRecords, endOffset, isDamaged } = decodeWrites(bytes);
   const records = decodedRecords.map(decodeRecord).filter((record) => record !== null);
-  if (isDamaged || endsAt === 0 || records.length < decodedRecords.length) {
-    return failed(damagedLogError(name, endsAt));
+  if (isDamaged || endOffset === 0 || records.length < decodedRecords.length) {
+    return failed(damagedLogError(name, endOffset));
   }
-  const log = new FilePbftLog(disk, Number(FILE.exec(name)?.[1]), endsAt);
-  return succeeded({ log, records, endsAt });
+  const log = new FilePbftLog(disk, Number(LOG_FILE_PATTERN.exec(name)?.[1]), endOffset);
+  return succeeded({ log, records, endsAt: endOffset });
 }
 
 function damagedLogError(name: string, offset: number): DwcpError {
@@ -67,7 +70,7 @@ function damagedLogError(name: string, offset: number): DwcpError {
     'ERR_DWCP_CORRUPT',
     `${name}, offset ${offset}: the stored PBFT log is damaged (the file in the data directory where this host records its votes on cluster decisions)`,
     {
-      hint: `This host could contradict its earlier votes, so it must rejoin the cluster as a new member. Check the disk; then start its agent with an empty data directory, and run "dwcp group add" with its name on the other voting hosts. ${KEEP_OLD_DIRECTORY}`,
+      hint: `This host could contradict its earlier votes, so it must rejoin the cluster as a new member. Check the disk; then start its agent with an empty data directory, and run "dwcp group add" with its name on the other voting hosts. ${KEEP_OLD_DIRECTORY_HINT}`,
     },
   );
 }
@@ -79,8 +82,8 @@ interface PendingWrite {
 
 class FilePbftLog implements PbftLog {
   readonly #disk: Disk;
-  #file: number;
-  #endsAt: number;
+  #fileNumber: number;
+  #endOffset: number;
   /**
    * Writes that arrived while the disk was busy; they will share one sync. `#replacesLog` is true if
    * they replace the whole log instead of being appended.
@@ -91,8 +94,8 @@ class FilePbftLog implements PbftLog {
 
   constructor(disk: Disk, file: number, endsAt: number) {
     this.#disk = disk;
-    this.#file = file;
-    this.#endsAt = endsAt;
+    this.#fileNumber = file;
+    this.#endOffset = endsAt;
   }
 
   write(records: readonly PbftRecord[], replaces: boolean, done: Completion<void>): void {
@@ -122,29 +125,32 @@ class FilePbftLog implements PbftLog {
   }
 
   #append(records: readonly Uint8Array[], done: Completion<void>): void {
-    const name = nameOf(this.#file);
-    const bytes = encodeWrite(this.#endsAt, records);
+    const name = logFileName(this.#fileNumber);
+    const bytes = encodeWrite(this.#endOffset, records);
     let written: Outcome<void> = succeeded(undefined);
     // Queue the write and the sync together, so that the disk can merge them into one call.
-    this.#disk.writeAt(name, this.#endsAt, bytes, (outcome) => {
+    this.#disk.writeAt(name, this.#endOffset, bytes, (outcome) => {
       written = outcome;
     });
     this.#disk.fdatasync(name, (outcome) => done(written.ok ? outcome : written));
-    this.#endsAt += bytes.length;
+    this.#endOffset += bytes.length;
   }
 
   #begin(records: readonly Uint8Array[], done: Completion<void>): void {
     this.#replacesLog = false;
-    const before = this.#file;
-    this.#file += 1;
+    const previousFileNumber = this.#fileNumber;
+    this.#fileNumber += 1;
     const bytes = encodeWrite(0, records);
-    this.#endsAt = bytes.length;
-    const work: Step[] = [(next) => createDurably(this.#disk, nameOf(this.#file), bytes, next)];
-    if (before > 0) work.push((next) => this.#disk.remove(nameOf(before), next));
-    steps(work, done);
+    this.#endOffset = bytes.length;
+    const work: Step[] = [
+      (next) => createDurably(this.#disk, logFileName(this.#fileNumber), bytes, next),
+    ];
+    if (previousFileNumber > 0)
+      work.push((next) => this.#disk.remove(logFileName(previousFileNumber), next));
+    runInSequence(work, done);
   }
 }
 
-function nameOf(file: number): string {
-  return `${DIRECTORY}${String(file).padStart(12, '0')}.log`;
+function logFileName(file: number): string {
+  return `${PBFT_LOG_DIRECTORY}${String(file).padStart(12, '0')}.log`;
 }

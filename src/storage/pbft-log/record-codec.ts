@@ -2,7 +2,7 @@ import { dwcp } from '#wire';
 import {
   certificateFromWire,
   certificateToWire,
-  isNumber,
+  isPositiveCounter,
   signedFromWire,
   voteFromWire,
   voteToWire,
@@ -61,7 +61,7 @@ function fromWire(wire: dwcp.PbftRecord): PbftRecord | null {
     const certificate = certificateFromWire(prepared);
     return certificate === null ? null : { type: 'prepared', certificate };
   }
-  if (isNumber(closed)) return { type: 'closed', view: closed };
+  if (isPositiveCounter(closed)) return { type: 'closed', view: closed };
   const newView = signedFromWire(entered);
   return newView === null ? null : { type: 'entered', newView };
 }

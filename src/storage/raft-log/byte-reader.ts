@@ -1,5 +1,5 @@
 const TWO_TO_32 = 2 ** 32;
-const HIGH_MAX = 2 ** 21;
+const SAFE_HIGH_WORD_LIMIT = 2 ** 21;
 
 /**
  * Reads untrusted bytes in the format of {@link ByteWriter}. A read past the end, or of an unsafe
@@ -7,18 +7,18 @@ const HIGH_MAX = 2 ** 21;
  */
 export class ByteReader {
   readonly #bytes: Uint8Array;
-  #at: number;
+  #offset: number;
   readonly #end: number;
   failed = false;
 
   constructor(bytes: Uint8Array, from: number = 0, to: number = bytes.length) {
     this.#bytes = bytes;
-    this.#at = from;
+    this.#offset = from;
     this.#end = Math.min(to, bytes.length);
   }
 
   get left(): number {
-    return this.#end - this.#at;
+    return this.#end - this.#offset;
   }
 
   /** True if all bytes were read without an error. */
@@ -42,7 +42,7 @@ export class ByteReader {
   u64(): number {
     const low = this.u32();
     const high = this.u32();
-    if (high >= HIGH_MAX) this.failed = true;
+    if (high >= SAFE_HIGH_WORD_LIMIT) this.failed = true;
     return this.failed ? 0 : high * TWO_TO_32 + low;
   }
 
@@ -65,12 +65,12 @@ export class ByteReader {
   }
 
   #take(count: number): number {
-    const at = this.#at;
+    const at = this.#offset;
     if (this.failed || count > this.left) {
       this.failed = true;
       return -1;
     }
-    this.#at = at + count;
+    this.#offset = at + count;
     return at;
   }
 }

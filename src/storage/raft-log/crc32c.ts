@@ -5,7 +5,7 @@
 const POLYNOMIAL = 0x82f63b78;
 
 /** Eight tables of 256 entries. Table `n` holds the CRC of a byte followed by `n` zero bytes. */
-const TABLES: Int32Array = (() => {
+const CRC_LOOKUP_TABLES: Int32Array = (() => {
   const tables = new Int32Array(8 * 256);
   for (let byte = 0; byte < 256; byte += 1) {
     let value = byte;
@@ -23,7 +23,7 @@ const TABLES: Int32Array = (() => {
 
 /** The CRC of `bytes[from..to)`. `seed` is the CRC of the preceding bytes. */
 export function crc32c(bytes: Uint8Array, from: number, to: number, seed: number = 0): number {
-  const table = TABLES;
+  const table = CRC_LOOKUP_TABLES;
   let crc = ~seed;
   let at = from;
   for (const end = to - 7; at < end; at += 8) {

@@ -2,7 +2,7 @@ import type { Disk } from '../../ports/disk.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { withFileAndOffset } from './log-error.ts';
 import { TEMPORARY_SUFFIX } from './names.ts';
-import { type Step, steps } from './steps.ts';
+import { runInSequence, type Step } from './steps.ts';
 
 /** Creates a file atomically: after a crash the file is complete or absent. */
 export function createDurably(
@@ -20,7 +20,7 @@ export function createDurably(
     (next) => disk.rename(temporary, name, next),
     (next) => disk.syncDir(next),
   ];
-  steps(work, (outcome) =>
+  runInSequence(work, (outcome) =>
     done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
   );
 }

@@ -17,13 +17,13 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import type { LogRecord } from './formats/record-format.ts';
 import type { LogSummary } from './formats/segment-header.ts';
 import { withFileAndOffset } from './log-error.ts';
-import { PARTIAL_FILE, STATE_FILE, segmentFile } from './names.ts';
+import { PARTIAL_SNAPSHOT_FILE, segmentFile, VOTE_FILE } from './names.ts';
 import type { RaftLogOptions } from './options.ts';
 import type { RecoveredLog, SegmentSpan } from './recovery.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
-import { type Step, steps } from './steps.ts';
-import { type StoredVote, writeVote } from './vote-file.ts';
+import { runInSequence, type Step } from './steps.ts';
+import { encodeVoteFile, type StoredVote } from './vote-file.ts';
 
 type QueuedOperation = LogOperation & { readonly done: Completion<void> };
 
@@ -37,14 +37,14 @@ export class DurableRaftLog implements RaftLog {
   readonly #disk: Disk;
   readonly #identity: RaftLogIdentity;
   readonly #options: RaftLogOptions;
-  readonly #files: SnapshotFiles;
-  readonly #segment: SegmentWriter;
+  readonly #snapshotFiles: SnapshotFiles;
+  readonly #segmentWriter: SegmentWriter;
   #vote: StoredVote;
   #summary: LogSummary;
   /** All segments but the newest, oldest first. */
   readonly #olderSegments: SegmentSpan[];
   /** The highest log index that appears in the newest segment file. */
-  #newestIndex: number;
+  #newestSegmentLastIndex: number;
   readonly #queue: QueuedOperation[] = [];
   #isBusy = false;
   #terminalError: DwcpError | null = null;
@@ -59,12 +59,12 @@ export class DurableRaftLog implements RaftLog {
     this.#disk = disk;
     this.#identity = identity;
     this.#options = options;
-    this.#files = files;
-    this.#segment = new SegmentWriter(disk, identity, options, recovered.end);
+    this.#snapshotFiles = files;
+    this.#segmentWriter = new SegmentWriter(disk, identity, options, recovered.end);
     this.#vote = recovered.vote;
     this.#summary = recovered.summary;
     this.#olderSegments = recovered.segments.slice(0, -1);
-    this.#newestIndex = recovered.segments.at(-1)?.lastIndex ?? 0;
+    this.#newestSegmentLastIndex = recovered.segments.at(-1)?.lastIndex ?? 0;
   }
 
   /**
@@ -72,26 +72,33 @@ export class DurableRaftLog implements RaftLog {
    * page cache, if a killed process never synced them or a failed sync marked them clean. If the
    * newest segment ends in damage, it is left as it is and a new segment is started.
    */
-  beginBoot({ lastBatch, isTailDamaged, partial }: RecoveredLog, done: Completion<void>): void {
+  beginBoot(
+    { lastBatch, isTailDamaged, partialSnapshot }: RecoveredLog,
+    done: Completion<void>,
+  ): void {
     const { term, vote } = this.#vote;
     const work: Step[] = [...this.#voteSteps({ term, vote })];
     if (lastBatch !== null) {
       const { offset, bytes } = lastBatch;
-      work.push((next) => this.#segment.repeat(offset, bytes, next));
+      work.push((next) => this.#segmentWriter.repeat(offset, bytes, next));
     }
-    if (partial !== null) work.push((next) => this.#disk.fdatasync(PARTIAL_FILE, next));
+    if (partialSnapshot !== null)
+      work.push((next) => this.#disk.fdatasync(PARTIAL_SNAPSHOT_FILE, next));
     work.push((next) => this.#disk.syncDir(next));
     if (isTailDamaged) work.push((next) => this.#beginSegment(next));
-    steps(work, done);
+    runInSequence(work, done);
   }
 
   #beginSegment(done: Completion<void>): void {
-    const { sequence } = this.#segment;
-    this.#olderSegments.push({ sequence, lastIndex: this.#newestIndex });
-    this.#newestIndex = this.#summary.last.index;
-    const named: Step = (next) => this.#segment.begin(this.#summary, next);
+    const { sequence } = this.#segmentWriter;
+    this.#olderSegments.push({ sequence, lastIndex: this.#newestSegmentLastIndex });
+    this.#newestSegmentLastIndex = this.#summary.last.index;
+    const createSegment: Step = (next) => this.#segmentWriter.begin(this.#summary, next);
     const { term, vote } = this.#vote;
-    steps([named, (next) => steps(this.#voteSteps({ term, vote }), next)], done);
+    runInSequence(
+      [createSegment, (next) => runInSequence(this.#voteSteps({ term, vote }), next)],
+      done,
+    );
   }
 
   write(write: RaftWrite, done: Completion<void>): void {
@@ -100,7 +107,7 @@ export class DurableRaftLog implements RaftLog {
   }
 
   saveSnapshot(snapshot: Snapshot, data: Uint8Array, done: Completion<void>): void {
-    this.#files.save(snapshot, data, (outcome) => {
+    this.#snapshotFiles.save(snapshot, data, (outcome) => {
       if (!outcome.ok) return done(outcome);
       this.#enqueue({ kind: 'saved', snapshot, done });
     });
@@ -112,11 +119,11 @@ export class DurableRaftLog implements RaftLog {
     lengthBytes: number,
     done: Completion<Uint8Array>,
   ): void {
-    this.#files.read(snapshot, offset, lengthBytes, done);
+    this.#snapshotFiles.read(snapshot, offset, lengthBytes, done);
   }
 
   verifySnapshot(snapshot: Snapshot, done: Completion<boolean>): void {
-    this.#files.verify(snapshot, done);
+    this.#snapshotFiles.verify(snapshot, done);
   }
 
   /** Completes after the queued writes. The caller closes the disk. */
@@ -124,8 +131,8 @@ export class DurableRaftLog implements RaftLog {
     this.#enqueue({ kind: 'close', done });
   }
 
-  #enqueue(waiting: QueuedOperation): void {
-    this.#queue.push(waiting);
+  #enqueue(operation: QueuedOperation): void {
+    this.#queue.push(operation);
     if (this.#isBusy) return;
     this.#isBusy = true;
     this.#round();
@@ -138,15 +145,17 @@ export class DurableRaftLog implements RaftLog {
       this.#isBusy = false;
       return;
     }
-    const over = this.#terminalError;
+    const terminalError = this.#terminalError;
     // If the log has failed or is closed, write nothing. Do an empty read instead, so that the
     // error is still delivered asynchronously.
-    const work = over === null ? this.#stepsOf(round, head) : [this.#emptyRead];
-    steps(work, (outcome) => this.#finish(round, over === null ? outcome : failed(over)));
+    const work = terminalError === null ? this.#stepsOf(round, head) : [this.#emptyRead];
+    runInSequence(work, (outcome) =>
+      this.#finish(round, terminalError === null ? outcome : failed(terminalError)),
+    );
   }
 
   readonly #emptyRead: Step = (next) =>
-    this.#disk.readAt(STATE_FILE, 0, 0, (outcome) =>
+    this.#disk.readAt(VOTE_FILE, 0, 0, (outcome) =>
       next(outcome.ok ? succeeded(undefined) : outcome),
     );
 
@@ -168,12 +177,12 @@ export class DurableRaftLog implements RaftLog {
     const [head] = this.#queue;
     if (head === undefined) return [];
     let count = 1;
-    let bytes = bytesOf(head);
+    let bytes = estimatedBytesOf(head);
     for (; count < this.#queue.length; count += 1) {
       const next = this.#queue[count];
-      if (next === undefined || needsOwnBatch(head) || needsOwnBatch(next)) break;
+      if (next === undefined || needsOwnRound(head) || needsOwnRound(next)) break;
       if ((next.kind === 'chunk') !== (head.kind === 'chunk')) break;
-      bytes += bytesOf(next);
+      bytes += estimatedBytesOf(next);
       if (bytes > this.#options.batchBytes) break;
     }
     return this.#queue.splice(0, count);
@@ -183,15 +192,15 @@ export class DurableRaftLog implements RaftLog {
     if (head.kind === 'close') return [this.#emptyRead];
     if (head.kind === 'chunk') {
       const chunks = round.flatMap((each) => (each.kind === 'chunk' ? [each.chunk] : []));
-      return [(next) => this.#files.receive(chunks, next)];
+      return [(next) => this.#snapshotFiles.receive(chunks, next)];
     }
     if (head.kind === 'write' && head.write.type === 'discardSnapshot') {
       const { snapshot, received } = head.write;
       return [
         (next) =>
           received
-            ? this.#files.discardReceived(snapshot, next)
-            : this.#files.discard(snapshot, next),
+            ? this.#snapshotFiles.discardReceived(snapshot, next)
+            : this.#snapshotFiles.discard(snapshot, next),
       ];
     }
     return this.#batchSteps(round);
@@ -202,7 +211,7 @@ export class DurableRaftLog implements RaftLog {
     const records: LogRecord[] = [];
     let hardState: HardState | null = null;
     let { last, commit, snapshot, compacted } = this.#summary;
-    let droppable = 0;
+    let dropThroughIndex = 0;
     for (const each of round) {
       if (each.kind === 'saved') {
         records.push({ type: 'snapshot', snapshot: each.snapshot, replacesLog: false });
@@ -211,48 +220,48 @@ export class DurableRaftLog implements RaftLog {
         const { throughIndex: index, throughTerm: term } = each.write;
         records.push({ type: 'compact', through: { index, term } });
         compacted = { index, term };
-        droppable = index;
+        dropThroughIndex = index;
       } else if (each.kind === 'write' && each.write.type === 'persist') {
         const { write } = each;
         ({ hardState } = write);
         commit = hardState.commit;
         if (write.snapshot !== null) {
           const installed = write.snapshot;
-          work.push((next) => this.#files.install(installed, next));
+          work.push((next) => this.#snapshotFiles.install(installed, next));
           records.push({ type: 'snapshot', snapshot: installed, replacesLog: true });
           snapshot = installed;
           compacted = null;
           last = { index: installed.index, term: installed.term };
-          droppable = Number.POSITIVE_INFINITY;
+          dropThroughIndex = Number.POSITIVE_INFINITY;
         }
         for (const entry of write.entries) records.push({ type: 'entry', entry });
         last = write.entries.at(-1) ?? last;
       }
     }
     const { term, vote } = hardState ?? this.#vote;
-    const isNew = term !== this.#vote.term || vote !== this.#vote.vote;
+    const hasVoteChanged = term !== this.#vote.term || vote !== this.#vote.vote;
     // Write the vote file if the term or vote changed. Also write it if there is nothing else to
     // write, so that the callers' callbacks are never called synchronously.
-    if (isNew || records.length === 0) work.push(...this.#voteSteps({ term, vote }));
+    if (hasVoteChanged || records.length === 0) work.push(...this.#voteSteps({ term, vote }));
     if (records.length === 0) return work;
-    if (this.#segment.isFull) work.push((next) => this.#beginSegment(next));
-    const { lostEnd } = this.#summary;
-    const after: LogSummary = {
+    if (this.#segmentWriter.isFull) work.push((next) => this.#beginSegment(next));
+    const { lastLostPosition } = this.#summary;
+    const nextSummary: LogSummary = {
       last: { index: last.index, term: last.term },
       commit,
       snapshot,
       compacted,
-      lostEnd: remainingLostEnd(lostEnd, last),
+      lastLostPosition: remainingLostEnd(lastLostPosition, last),
     };
     work.push((next) => {
       for (const record of records) {
         if (record.type !== 'entry') continue;
-        this.#newestIndex = Math.max(this.#newestIndex, record.entry.index);
+        this.#newestSegmentLastIndex = Math.max(this.#newestSegmentLastIndex, record.entry.index);
       }
-      this.#summary = after;
-      this.#segment.append(records, after, next);
+      this.#summary = nextSummary;
+      this.#segmentWriter.append(records, nextSummary, next);
     });
-    if (droppable > 0) work.push((next) => this.#drop(droppable, next));
+    if (dropThroughIndex > 0) work.push((next) => this.#drop(dropThroughIndex, next));
     return work;
   }
 
@@ -262,17 +271,17 @@ export class DurableRaftLog implements RaftLog {
    */
   #voteSteps({ term, vote }: Pick<HardState, 'term' | 'vote'>): readonly Step[] {
     const { damaged, sequence } = this.#vote;
-    const newestSegment = this.#segment.sequence;
+    const newestSegment = this.#segmentWriter.sequence;
     const stored = { sequence: sequence + 1, term, vote, newestSegment, damaged };
     this.#vote = stored;
-    const bytes = writeVote(this.#identity, stored);
-    const place = (next: Completion<void>): Completion<void> => {
+    const bytes = encodeVoteFile(this.#identity, stored);
+    const withErrorLocation = (next: Completion<void>): Completion<void> => {
       return (outcome) =>
-        next(outcome.ok ? outcome : failed(withFileAndOffset(STATE_FILE, 0, outcome.error)));
+        next(outcome.ok ? outcome : failed(withFileAndOffset(VOTE_FILE, 0, outcome.error)));
     };
     return [
-      (next) => this.#disk.writeAt(STATE_FILE, 0, bytes, place(next)),
-      (next) => this.#disk.fdatasync(STATE_FILE, place(next)),
+      (next) => this.#disk.writeAt(VOTE_FILE, 0, bytes, withErrorLocation(next)),
+      (next) => this.#disk.fdatasync(VOTE_FILE, withErrorLocation(next)),
     ];
   }
 
@@ -287,7 +296,7 @@ export class DurableRaftLog implements RaftLog {
       if (dropped === undefined) break;
       work.push((next) => this.#disk.remove(segmentFile(dropped.sequence), next));
     }
-    steps(work, done);
+    runInSequence(work, done);
   }
 }
 
@@ -295,17 +304,17 @@ function remainingLostEnd(lost: LogPosition | null, last: LogPosition): LogPosit
   return lost === null || isAtOrBeyond(last, lost) ? null : lost;
 }
 
-function needsOwnBatch(waiting: QueuedOperation): boolean {
-  if (waiting.kind === 'close') return true;
-  if (waiting.kind !== 'write') return false;
-  const { write } = waiting;
+function needsOwnRound(operation: QueuedOperation): boolean {
+  if (operation.kind === 'close') return true;
+  if (operation.kind !== 'write') return false;
+  const { write } = operation;
   return write.type === 'discardSnapshot' || (write.type === 'persist' && write.snapshot !== null);
 }
 
-function bytesOf(waiting: QueuedOperation): number {
-  if (waiting.kind === 'chunk') return waiting.chunk.data.length;
-  if (waiting.kind !== 'write' || waiting.write.type !== 'persist') return 64;
+function estimatedBytesOf(operation: QueuedOperation): number {
+  if (operation.kind === 'chunk') return operation.chunk.data.length;
+  if (operation.kind !== 'write' || operation.write.type !== 'persist') return 64;
   let bytes = 0;
-  for (const entry of waiting.write.entries) bytes += entryBytes(entry);
+  for (const entry of operation.write.entries) bytes += entryBytes(entry);
   return bytes;
 }

@@ -2,25 +2,25 @@
 import type { Snapshot } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-export const DIRECTORY = 'raft/';
-export const STATE_FILE = 'raft/state';
+export const RAFT_LOG_DIRECTORY = 'raft/';
+export const VOTE_FILE = 'raft/state';
 /** The file that holds a snapshot while it is being received from the leader. */
-export const PARTIAL_FILE = 'raft/partial';
+export const PARTIAL_SNAPSHOT_FILE = 'raft/partial';
 /**
  * The suffix of a file that is still being written and will be renamed. Recovery removes such
  * files.
  */
 export const TEMPORARY_SUFFIX = '.tmp~';
 
-const SEGMENT = /^raft\/(\d{12})\.log$/;
-const DIGEST = /^[A-Za-z0-9-]{1,128}$/;
+const SEGMENT_FILE_PATTERN = /^raft\/(\d{12})\.log$/;
+const SAFE_DIGEST_PATTERN = /^[A-Za-z0-9-]{1,128}$/;
 
 export function segmentFile(sequence: number): string {
-  return `${DIRECTORY}${String(sequence).padStart(12, '0')}.log`;
+  return `${RAFT_LOG_DIRECTORY}${String(sequence).padStart(12, '0')}.log`;
 }
 
-export function segmentOf(name: string): number | null {
-  const digits = SEGMENT.exec(name)?.[1];
+export function segmentNumberOf(name: string): number | null {
+  const digits = SEGMENT_FILE_PATTERN.exec(name)?.[1];
   return digits === undefined ? null : Number(digits);
 }
 
@@ -29,7 +29,7 @@ export function segmentOf(name: string): number | null {
  * because it comes from a peer and becomes part of the name.
  */
 export function snapshotFile({ index, digest }: Snapshot): string {
-  if (!DIGEST.test(digest)) {
+  if (!SAFE_DIGEST_PATTERN.test(digest)) {
     throw new DwcpError(
       'ERR_DWCP_PROTOCOL',
       `another host sent a copy of the cluster state with a malformed checksum: ${JSON.stringify(digest.slice(0, 80))}`,
@@ -38,7 +38,7 @@ export function snapshotFile({ index, digest }: Snapshot): string {
       },
     );
   }
-  return `${DIRECTORY}${index}-${digest}.snapshot`;
+  return `${RAFT_LOG_DIRECTORY}${index}-${digest}.snapshot`;
 }
 
 export function isSnapshotFile(name: string): boolean {

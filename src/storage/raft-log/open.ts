@@ -7,13 +7,13 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { createDurably } from './durable-file.ts';
 import { DurableRaftLog } from './durable-raft-log.ts';
-import { STATE_FILE } from './names.ts';
+import { VOTE_FILE } from './names.ts';
 import { defaultRaftLogOptions, type RaftLogOptions } from './options.ts';
-import { type RecoveredLog, recover } from './recovery.ts';
+import { type RecoveredLog, recoverLog } from './recovery.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import { SnapshotFiles } from './snapshot-files.ts';
-import { steps } from './steps.ts';
-import { type StoredVote, writeVote } from './vote-file.ts';
+import { runInSequence } from './steps.ts';
+import { encodeVoteFile, type StoredVote } from './vote-file.ts';
 
 /** Opens the replica's log. If there is none, creates one that starts from `initialState`. */
 export function openRaftLog(
@@ -24,14 +24,15 @@ export function openRaftLog(
   done: Completion<OpenedRaftLog>,
   options: Partial<RaftLogOptions> = {},
 ): void {
-  const chosen = { ...defaultRaftLogOptions, ...options };
+  const effectiveOptions = { ...defaultRaftLogOptions, ...options };
   assert(/^[A-Za-z0-9._-]{1,64}$/.test(identity.group), 'a group has a short, plain name');
-  recover(disk, identity, digest, (outcome) => {
+  recoverLog(disk, identity, digest, (outcome) => {
     if (!outcome.ok) return done(outcome);
     const recovered = outcome.value;
-    if (recovered === null) return createLog(disk, identity, initialState, digest, chosen, done);
-    const log = logOf(disk, identity, digest, chosen, recovered);
-    const opened = { log, restored: restoredOf(recovered) };
+    if (recovered === null)
+      return createLog(disk, identity, initialState, digest, effectiveOptions, done);
+    const log = createDurableLog(disk, identity, digest, effectiveOptions, recovered);
+    const opened = { log, restored: restoredStateOf(recovered) };
     log.beginBoot(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
   });
 }
@@ -53,12 +54,12 @@ function createLog(
   const stored: StoredVote = { sequence: 1, term, vote, newestSegment: 0, damaged: false };
   const { snapshot } = initialState;
   const last = { index: snapshot.index, term: snapshot.term };
-  const summary = { last, commit, snapshot, compacted: null, lostEnd: null };
-  const before = { sequence: 0, offset: 0, fileBytes: 0, nextBatch: 1 };
-  const writer = new SegmentWriter(disk, identity, options, before);
-  steps(
+  const summary = { last, commit, snapshot, compacted: null, lastLostPosition: null };
+  const emptySegmentEnd = { sequence: 0, offset: 0, fileBytes: 0, nextBatchSequence: 1 };
+  const writer = new SegmentWriter(disk, identity, options, emptySegmentEnd);
+  runInSequence(
     [
-      (next) => createDurably(disk, STATE_FILE, writeVote(identity, stored), next),
+      (next) => createDurably(disk, VOTE_FILE, encodeVoteFile(identity, stored), next),
       (next) => writer.begin(summary, next),
     ],
     (outcome) => {
@@ -71,27 +72,27 @@ function createLog(
         lastBatch: null,
         segments: [{ sequence: writer.sequence, lastIndex: snapshot.index }],
         isTailDamaged: false,
-        partial: null,
+        partialSnapshot: null,
       };
-      const log = logOf(disk, identity, digest, options, recovered);
-      done(succeeded({ log, restored: restoredOf(recovered) }));
+      const log = createDurableLog(disk, identity, digest, options, recovered);
+      done(succeeded({ log, restored: restoredStateOf(recovered) }));
     },
   );
 }
 
-function logOf(
+function createDurableLog(
   disk: Disk,
   identity: RaftLogIdentity,
   digest: SnapshotDigest,
   options: RaftLogOptions,
   recovered: RecoveredLog,
 ): DurableRaftLog {
-  const files = new SnapshotFiles(disk, identity, digest, recovered.partial);
+  const files = new SnapshotFiles(disk, identity, digest, recovered.partialSnapshot);
   return new DurableRaftLog(disk, identity, options, files, recovered);
 }
 
-function restoredOf({ vote, summary, entries, partial }: RecoveredLog): Restored {
-  const { snapshot, compacted, commit, lostEnd } = summary;
+function restoredStateOf({ vote, summary, entries, partialSnapshot }: RecoveredLog): Restored {
+  const { snapshot, compacted, commit, lastLostPosition } = summary;
   return {
     hardState: { term: vote.term, vote: vote.vote, commit },
     snapshot,
@@ -99,11 +100,14 @@ function restoredOf({ vote, summary, entries, partial }: RecoveredLog): Restored
     compacted,
     appliedIndex: snapshot.index,
     partialSnapshot:
-      partial === null
+      partialSnapshot === null
         ? null
-        : { snapshot: partial.layout.snapshot, receivedBytes: partial.receivedBytes },
-    damagedIndex: lostEnd?.index ?? null,
-    ...(lostEnd === null ? {} : { damagedTerm: lostEnd.term }),
+        : {
+            snapshot: partialSnapshot.layout.snapshot,
+            receivedBytes: partialSnapshot.receivedBytes,
+          },
+    damagedIndex: lastLostPosition?.index ?? null,
+    ...(lastLostPosition === null ? {} : { damagedTerm: lastLostPosition.term }),
     voteDamaged: vote.damaged,
   };
 }

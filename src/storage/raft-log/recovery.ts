@@ -17,22 +17,22 @@ import {
   readSegmentHeader,
   type SegmentHeader,
 } from './formats/segment-header.ts';
-import { readReceived, readSnapshotHeader } from './formats/snapshot-format.ts';
+import { readReceivedCount, readSnapshotHeader } from './formats/snapshot-format.ts';
 import { corruptLogError } from './log-error.ts';
 import {
-  DIRECTORY,
   isSnapshotFile,
-  PARTIAL_FILE,
-  STATE_FILE,
+  PARTIAL_SNAPSHOT_FILE,
+  RAFT_LOG_DIRECTORY,
   segmentFile,
-  segmentOf,
+  segmentNumberOf,
   snapshotFile,
   TEMPORARY_SUFFIX,
+  VOTE_FILE,
 } from './names.ts';
-import { Replay } from './replay.ts';
+import { LogReplayer } from './replay.ts';
 import { scanSegment, type TailDamage } from './segment-scan.ts';
-import type { SegmentEnd } from './segment-writer.ts';
-import type { PartialFile } from './snapshot-files.ts';
+import type { SegmentWritePosition } from './segment-writer.ts';
+import type { PartialSnapshotFile } from './snapshot-files.ts';
 import { readVote, type StoredVote, VOTE_FILE_BYTES } from './vote-file.ts';
 
 export interface RecoveredLog {
@@ -41,12 +41,12 @@ export interface RecoveredLog {
   readonly entries: readonly Entry[];
   /** The segments, oldest first, each with the highest index that it mentions. */
   readonly segments: readonly SegmentSpan[];
-  readonly end: SegmentEnd;
+  readonly end: SegmentWritePosition;
   /** The newest segment's last batch, which may not be synced; null for an empty segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
   /** The newest segment ends in damage, so writing continues in a new segment. */
   readonly isTailDamaged: boolean;
-  readonly partial: PartialFile | null;
+  readonly partialSnapshot: PartialSnapshotFile | null;
 }
 
 export interface SegmentSpan {
@@ -58,38 +58,38 @@ interface LoadedSegment {
   readonly file: string;
   readonly bytes: Uint8Array;
   readonly header: SegmentHeader;
-  readonly from: number;
+  readonly firstBatchOffset: number;
 }
 
 /** How many bytes to read for a snapshot's header: enough for any cluster configuration. */
 const SNAPSHOT_HEADER_BYTES_MAX = 256 * 1024;
 
 /** Reads and checks the log's files. Completes with null if there is no log yet. */
-export function recover(
+export function recoverLog(
   disk: Disk,
   identity: RaftLogIdentity,
   digest: SnapshotDigest,
   done: Completion<RecoveredLog | null>,
 ): void {
-  disk.list(DIRECTORY, (listing) => {
+  disk.list(RAFT_LOG_DIRECTORY, (listing) => {
     if (!listing.ok) return done(listing);
     const files = listing.value;
-    disk.readAt(STATE_FILE, 0, VOTE_FILE_BYTES, (state) => {
+    disk.readAt(VOTE_FILE, 0, VOTE_FILE_BYTES, (state) => {
       if (!state.ok) return done(state);
-      const found = outcomeOf(() => segmentsAndVote(files, state.value, identity));
+      const found = outcomeOf(() => findSegmentsAndVote(files, state.value, identity));
       if (!found.ok) return done(found);
       if (found.value === null) return done(succeeded(null));
-      const { vote, sequences } = found.value;
-      readSegments(disk, identity, files, sequences, (read) => {
+      const { vote, segmentNumbers } = found.value;
+      readSegments(disk, identity, files, segmentNumbers, (read) => {
         if (!read.ok) return done(read);
-        const replayed = outcomeOf(() => replay(read.value, vote));
+        const replayed = outcomeOf(() => replaySegments(read.value, vote));
         if (!replayed.ok) return done(replayed);
         const { summary } = replayed.value;
         checkSnapshot(disk, identity, digest, summary.snapshot, (checked) => {
           if (!checked.ok) return done(checked);
-          readPartial(disk, identity, summary.snapshot, (partial) => {
+          readPartialSnapshot(disk, identity, summary.snapshot, (partial) => {
             if (!partial.ok) return done(partial);
-            const recovered = { ...replayed.value, partial: partial.value };
+            const recovered = { ...replayed.value, partialSnapshot: partial.value };
             removeUnreferencedFiles(disk, files, recovered, done);
           });
         });
@@ -102,40 +102,47 @@ export function recover(
  * Finds the stored vote and the segment files to read, or returns null if there is no log. A vote
  * file that names no segment yet counts as no log: a crash interrupted the log's creation.
  */
-function segmentsAndVote(
+function findSegmentsAndVote(
   files: readonly DiskFile[],
   state: Uint8Array,
   identity: RaftLogIdentity,
-): { readonly vote: StoredVote | null; readonly sequences: readonly number[] } | null {
-  const all = files.flatMap(({ name }) => segmentOf(name) ?? []).sort((a, b) => a - b);
-  const hasState = files.some(({ name }) => name === STATE_FILE);
-  const vote = hasState ? readVote(state, identity, STATE_FILE) : null;
-  if (all.length === 0) {
+): { readonly vote: StoredVote | null; readonly segmentNumbers: readonly number[] } | null {
+  const allSegmentNumbers = files
+    .flatMap(({ name }) => segmentNumberOf(name) ?? [])
+    .sort((a, b) => a - b);
+  const hasState = files.some(({ name }) => name === VOTE_FILE);
+  const vote = hasState ? readVote(state, identity, VOTE_FILE) : null;
+  if (allSegmentNumbers.length === 0) {
     if (!hasState || vote?.newestSegment === 0) return null;
-    throw corruptLogError(DIRECTORY, 0, 'the vote file exists, but all log segments are missing');
+    throw corruptLogError(
+      RAFT_LOG_DIRECTORY,
+      0,
+      'the vote file exists, but all log segments are missing',
+    );
   }
   const newest = vote?.newestSegment ?? 0;
-  if (!all.some((sequence) => sequence >= newest)) {
+  if (!allSegmentNumbers.some((sequence) => sequence >= newest)) {
     throw corruptLogError(segmentFile(newest), 0, 'the newest log segment is missing');
   }
   // A crash may undo the removal of some compacted segments. Use only the segments after the last
   // gap.
-  let first = all.length - 1;
-  while (first > 0 && all[first - 1] === (all[first] ?? 0) - 1) first -= 1;
-  return { vote, sequences: all.slice(first) };
+  let first = allSegmentNumbers.length - 1;
+  while (first > 0 && allSegmentNumbers[first - 1] === (allSegmentNumbers[first] ?? 0) - 1)
+    first -= 1;
+  return { vote, segmentNumbers: allSegmentNumbers.slice(first) };
 }
 
 function readSegments(
   disk: Disk,
   identity: RaftLogIdentity,
   files: readonly DiskFile[],
-  sequences: readonly number[],
+  segmentNumbers: readonly number[],
   done: Completion<readonly LoadedSegment[]>,
 ): void {
   const sizes = new Map(files.map(({ name, size }) => [name, size]));
   function* readAll(): Steps<readonly LoadedSegment[]> {
     const reads: LoadedSegment[] = [];
-    for (const sequence of sequences) {
+    for (const sequence of segmentNumbers) {
       const file = segmentFile(sequence);
       const bytes = yield* call<Uint8Array>((next) =>
         disk.readAt(file, 0, sizes.get(file) ?? 0, next),
@@ -161,30 +168,37 @@ function parseSegment(
       `the file holds segment ${header.sequence}, which does not match its name`,
     );
   }
-  return { file, bytes, header, from: end };
+  return { file, bytes, header, firstBatchOffset: end };
 }
 
-function replay(
+function replaySegments(
   segments: readonly LoadedSegment[],
   stored: StoredVote | null,
-): Omit<RecoveredLog, 'partial'> {
+): Omit<RecoveredLog, 'partialSnapshot'> {
   const [oldest] = segments;
   const newest = segments.at(-1);
   if (oldest === undefined || newest === undefined)
-    throw corruptLogError(DIRECTORY, 0, 'no segment');
-  const log = new Replay(oldest.header);
+    throw corruptLogError(RAFT_LOG_DIRECTORY, 0, 'no segment');
+  const log = new LogReplayer(oldest.header);
   const spans: SegmentSpan[] = [];
-  let end: SegmentEnd | null = null;
+  let end: SegmentWritePosition | null = null;
   let damage: TailDamage | null = null;
   let lastBatch: RecoveredLog['lastBatch'] = null;
-  for (const [at, { file, bytes, header, from }] of segments.entries()) {
-    if (end !== null && end.nextBatch !== header.nextBatch) {
+  for (const [at, { file, bytes, header, firstBatchOffset }] of segments.entries()) {
+    if (end !== null && end.nextBatchSequence !== header.nextBatchSequence) {
       throw corruptLogError(file, 0, 'it does not follow the segment before it');
     }
-    const { sequence, nextBatch } = header;
-    const syncedEnd = segments[at + 1]?.header.previousEnd ?? null;
+    const { sequence, nextBatchSequence } = header;
+    const syncedEnd = segments[at + 1]?.header.previousSegmentBytes ?? null;
     const { fileBytes } = header;
-    const scan = scanSegment(bytes, { file, sequence, from, nextBatch, fileBytes, syncedEnd });
+    const scan = scanSegment(bytes, {
+      file,
+      sequence,
+      firstBatchOffset,
+      nextBatchSequence,
+      fileBytes,
+      syncedEnd,
+    });
     let lastIndex = header.last.index;
     for (const batch of scan.batches) {
       log.take(batch, file);
@@ -195,17 +209,17 @@ function replay(
       sequence,
       offset: scan.end,
       fileBytes: scan.fileBytes,
-      nextBatch: nextBatch + scan.batches.length,
+      nextBatchSequence: nextBatchSequence + scan.batches.length,
     };
     damage = scan.damage;
     const offset = scan.batches.at(-1)?.header.syncedEnd ?? null;
     lastBatch = offset === null ? null : { offset, bytes: bytes.subarray(offset, scan.end) };
   }
-  if (end === null) throw corruptLogError(DIRECTORY, 0, 'no segment');
+  if (end === null) throw corruptLogError(RAFT_LOG_DIRECTORY, 0, 'no segment');
   const { last, commit, snapshot, compacted } = log;
-  const vote = voteOf(stored, last);
-  const lostEnd = lostEndOf(newest.header.lostEnd, damage, last, vote.term);
-  const summary: LogSummary = { last, commit, snapshot, compacted, lostEnd };
+  const vote = recoverVote(stored, last);
+  const lostEnd = lastLostPositionOf(newest.header.lastLostPosition, damage, last, vote.term);
+  const summary: LogSummary = { last, commit, snapshot, compacted, lastLostPosition: lostEnd };
   const entries = log.entries(oldest.file);
   const isTailDamaged = damage !== null;
   return { vote, summary, entries, segments: spans, end, lastBatch, isTailDamaged };
@@ -215,7 +229,7 @@ function replay(
  * Returns the stored term and vote, or marks the vote as lost. A term is always stored before its
  * entries, so a missing term, or one below the last entry's, means that the vote was lost.
  */
-function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
+function recoverVote(stored: StoredVote | null, last: LogPosition): StoredVote {
   if (stored !== null && stored.term >= last.term) return stored;
   const sequence = (stored?.sequence ?? 0) + 1;
   const newestSegment = stored?.newestSegment ?? 0;
@@ -226,7 +240,7 @@ function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
  * The furthest log position that may have been lost in a damaged tail; null once the log has grown
  * past it again.
  */
-function lostEndOf(
+function lastLostPositionOf(
   knownPosition: LogPosition | null,
   damage: TailDamage | null,
   last: LogPosition,
@@ -234,8 +248,9 @@ function lostEndOf(
 ): LogPosition | null {
   let lost = knownPosition;
   if (damage !== null) {
-    const now = 'last' in damage ? damage.last : { index: last.index + damage.entriesMax, term };
-    if (lost === null || isAtOrBeyond(now, lost)) lost = now;
+    const damagedTailEnd =
+      'last' in damage ? damage.last : { index: last.index + damage.entriesMax, term };
+    if (lost === null || isAtOrBeyond(damagedTailEnd, lost)) lost = damagedTailEnd;
   }
   return lost === null || isAtOrBeyond(last, lost) ? null : lost;
 }
@@ -261,32 +276,34 @@ function checkSnapshot(
     }
     const header = outcomeOf(() => readSnapshotHeader(bytes, identity, file));
     if (!header.ok) return done(header);
-    const { dataAt, snapshot: stored } = header.value;
-    const data = bytes.subarray(dataAt, dataAt + snapshot.sizeBytes);
+    const { dataOffset, snapshot: stored } = header.value;
+    const data = bytes.subarray(dataOffset, dataOffset + snapshot.sizeBytes);
     const isSameSnapshot = stored.index === snapshot.index && stored.digest === snapshot.digest;
     hashParts(digest, [data], (sum) => {
-      const isSound =
+      const isIntact =
         isSameSnapshot && data.length === snapshot.sizeBytes && sum === snapshot.digest;
       const what = 'this saved copy of the cluster state does not match the checksum in its name';
-      done(isSound ? succeeded(undefined) : failed(corruptLogError(file, dataAt, what)));
+      done(isIntact ? succeeded(undefined) : failed(corruptLogError(file, dataOffset, what)));
     });
   });
 }
 
 /** Reads the state of a partly received snapshot. Null if it is absent, damaged or outdated. */
-function readPartial(
+function readPartialSnapshot(
   disk: Disk,
   identity: RaftLogIdentity,
   current: Snapshot,
-  done: Completion<PartialFile | null>,
+  done: Completion<PartialSnapshotFile | null>,
 ): void {
-  disk.readAt(PARTIAL_FILE, 0, SNAPSHOT_HEADER_BYTES_MAX, (outcome) => {
+  disk.readAt(PARTIAL_SNAPSHOT_FILE, 0, SNAPSHOT_HEADER_BYTES_MAX, (outcome) => {
     if (!outcome.ok) return done(outcome);
-    const read = outcomeOf(() => readSnapshotHeader(outcome.value, identity, PARTIAL_FILE));
+    const read = outcomeOf(() =>
+      readSnapshotHeader(outcome.value, identity, PARTIAL_SNAPSHOT_FILE),
+    );
     if (!read.ok) return done(succeeded(null));
     const layout = read.value;
     const { index, sizeBytes } = layout.snapshot;
-    const receivedBytes = Math.min(readReceived(outcome.value, layout), sizeBytes);
+    const receivedBytes = Math.min(readReceivedCount(outcome.value, layout), sizeBytes);
     const isUseful = receivedBytes > 0 && index > current.index;
     done(succeeded(isUseful ? { layout, receivedBytes } : null));
   });
@@ -299,20 +316,20 @@ function removeUnreferencedFiles(
   recovered: RecoveredLog,
   done: Completion<RecoveredLog>,
 ): void {
-  const { summary, segments, partial } = recovered;
+  const { summary, segments, partialSnapshot } = recovered;
   const oldest = segments[0]?.sequence ?? 0;
-  const inUse = summary.snapshot.index === 0 ? null : snapshotFile(summary.snapshot);
-  const useless = files
+  const currentSnapshotFile = summary.snapshot.index === 0 ? null : snapshotFile(summary.snapshot);
+  const unreferencedFiles = files
     .map(({ name }) => name)
     .filter((name) => {
       if (name.endsWith(TEMPORARY_SUFFIX)) return true;
-      if (name === PARTIAL_FILE) return partial === null;
-      if (isSnapshotFile(name)) return name !== inUse;
-      const sequence = segmentOf(name);
+      if (name === PARTIAL_SNAPSHOT_FILE) return partialSnapshot === null;
+      if (isSnapshotFile(name)) return name !== currentSnapshotFile;
+      const sequence = segmentNumberOf(name);
       return sequence !== null && sequence < oldest;
     });
   runPlainSteps(
-    callEach(useless, (name, next) => disk.remove(name, next)),
+    callEach(unreferencedFiles, (name, next) => disk.remove(name, next)),
     (outcome) => done(outcome.ok ? succeeded(recovered) : outcome),
   );
 }

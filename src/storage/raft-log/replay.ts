@@ -6,7 +6,7 @@ import type { LogRecord } from './formats/record-format.ts';
 import type { LogSummary } from './formats/segment-header.ts';
 import { corruptLogError } from './log-error.ts';
 
-export class Replay {
+export class LogReplayer {
   /** The contiguous entries that follow {@link #before}. */
   #entries: Entry[] = [];
   #positionBeforeEntries: LogPosition;
@@ -93,8 +93,8 @@ export class Replay {
       this.#positionBeforeEntries = { index: index - 1, term: 0 };
     }
     this.#entries.length = index - this.#positionBeforeEntries.index - 1;
-    const previous = this.#entries.at(-1)?.term ?? this.#positionBeforeEntries.term;
-    if (term < previous) return false;
+    const previousTerm = this.#entries.at(-1)?.term ?? this.#positionBeforeEntries.term;
+    if (term < previousTerm) return false;
     this.#entries.push(entry);
     this.#last = { index, term };
     return true;

@@ -41,8 +41,8 @@ export interface ScanOptions {
   readonly file: string;
   readonly sequence: number;
   /** The first batch's offset and sequence number. */
-  readonly from: number;
-  readonly nextBatch: number;
+  readonly firstBatchOffset: number;
+  readonly nextBatchSequence: number;
   /** A length that the file is known to have been synced at. A shorter file is corrupt. */
   readonly fileBytes: number;
   /**
@@ -56,7 +56,7 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
   const { file, sequence, syncedEnd } = options;
   const batches: Batch[] = [];
   let { fileBytes } = options;
-  let at = options.from;
+  let at = options.firstBatchOffset;
   for (;;) {
     if (bytes.length < fileBytes) {
       throw corruptLogError(
@@ -67,8 +67,8 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
     }
     if (at === syncedEnd) return { batches, end: at, fileBytes, damage: null };
     const header = readBatchHeader(bytes, sequence, at);
-    const isNext = header?.sequence === options.nextBatch + batches.length;
-    if (header === null || !isNext || header.syncedEnd !== at) {
+    const isExpectedSequence = header?.sequence === options.nextBatchSequence + batches.length;
+    if (header === null || !isExpectedSequence || header.syncedEnd !== at) {
       if (syncedEnd !== null) throw corruptLogError(file, at, 'a synced batch is damaged');
       const damage = findTailDamage(bytes, at, options, batches.length);
       return { batches, end: at, fileBytes, damage };
@@ -77,7 +77,7 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
     const end = batchEnd(at, header);
     const read = readBatchRecords(bytes, sequence, at, header);
     if ('damagedAt' in read) {
-      const isLast = syncedEnd === null && lastByteFrom(bytes, end) < 0;
+      const isLast = syncedEnd === null && lastNonZeroOffset(bytes, end) < 0;
       if (!isLast) throw corruptLogError(file, read.damagedAt, 'a synced record is damaged');
       if (bytes.length < fileBytes) continue;
       return { batches, end: at, fileBytes, damage: { at: read.damagedAt, last: header.last } };
@@ -94,22 +94,22 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
 function findTailDamage(
   bytes: Uint8Array,
   at: number,
-  { file, sequence, nextBatch }: ScanOptions,
-  known: number,
+  { file, sequence, nextBatchSequence }: ScanOptions,
+  intactBatchCount: number,
 ): TailDamage | null {
-  const lastByte = lastByteFrom(bytes, at);
+  const lastByte = lastNonZeroOffset(bytes, at);
   if (lastByte < 0) return null;
-  for (let place = at + SECTOR_BYTES; place <= lastByte; place += SECTOR_BYTES) {
-    const laterHeader = readBatchHeader(bytes, sequence, place);
+  for (let probeOffset = at + SECTOR_BYTES; probeOffset <= lastByte; probeOffset += SECTOR_BYTES) {
+    const laterHeader = readBatchHeader(bytes, sequence, probeOffset);
     if (
       laterHeader !== null &&
-      laterHeader.sequence > nextBatch + known &&
-      laterHeader.syncedEnd === place
+      laterHeader.sequence > nextBatchSequence + intactBatchCount &&
+      laterHeader.syncedEnd === probeOffset
     ) {
       throw corruptLogError(
         file,
         at,
-        `a synced batch is damaged; an intact batch follows at ${place}`,
+        `a synced batch is damaged; an intact batch follows at ${probeOffset}`,
       );
     }
   }
@@ -118,7 +118,7 @@ function findTailDamage(
 }
 
 /** The offset of the last non-zero byte at or after `from`, or -1. */
-function lastByteFrom(bytes: Uint8Array, from: number): number {
+function lastNonZeroOffset(bytes: Uint8Array, from: number): number {
   for (let at = bytes.length - 1; at >= from; at -= 1) if (bytes[at] !== 0) return at;
   return -1;
 }

@@ -9,27 +9,27 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, failed, type Outcome } from '../../util/errors.ts';
 import { ByteWriter } from './byte-writer.ts';
 import { createDurably } from './durable-file.ts';
-import { SECTOR_BYTES, sectorEnd, writeBatch } from './formats/batch-format.ts';
+import { roundUpToSector, SECTOR_BYTES, writeBatch } from './formats/batch-format.ts';
 import type { LogRecord } from './formats/record-format.ts';
 import { type LogSummary, writeSegmentHeader } from './formats/segment-header.ts';
 import { withFileAndOffset } from './log-error.ts';
 import { segmentFile } from './names.ts';
 import type { RaftLogOptions } from './options.ts';
-import { type Step, steps } from './steps.ts';
+import { runInSequence, type Step } from './steps.ts';
 
-export interface SegmentEnd {
+export interface SegmentWritePosition {
   readonly sequence: number;
   /** The byte offset of the next batch. */
   readonly offset: number;
   readonly fileBytes: number;
-  readonly nextBatch: number;
+  readonly nextBatchSequence: number;
 }
 
 /**
  * When a segment grows, the new space is filled with zeros if more than this many batches of the
  * current size fit into it. Syncing those batches then avoids the file system's journal.
  */
-const SHORT_BATCHES = 4;
+const ZERO_FILL_BATCHES_MIN = 4;
 
 export class SegmentWriter {
   readonly #disk: Disk;
@@ -37,41 +37,46 @@ export class SegmentWriter {
   readonly #options: RaftLogOptions;
   readonly #buffer = new ByteWriter(64 * 1024);
   readonly #zeros: Uint8Array;
-  #end: SegmentEnd;
+  #writePosition: SegmentWritePosition;
 
-  constructor(disk: Disk, identity: RaftLogIdentity, options: RaftLogOptions, end: SegmentEnd) {
+  constructor(
+    disk: Disk,
+    identity: RaftLogIdentity,
+    options: RaftLogOptions,
+    end: SegmentWritePosition,
+  ) {
     this.#disk = disk;
     this.#identity = identity;
     this.#options = options;
     const { growthBytesMax } = options;
     this.#zeros = new Uint8Array(
-      growthBytesMax + growthBytesMax / SHORT_BATCHES + 2 * SECTOR_BYTES,
+      growthBytesMax + growthBytesMax / ZERO_FILL_BATCHES_MIN + 2 * SECTOR_BYTES,
     );
-    this.#end = end;
+    this.#writePosition = end;
   }
 
-  get end(): SegmentEnd {
-    return this.#end;
+  get end(): SegmentWritePosition {
+    return this.#writePosition;
   }
   get sequence(): number {
-    return this.#end.sequence;
+    return this.#writePosition.sequence;
   }
   get isFull(): boolean {
-    return this.#end.offset >= this.#options.segmentBytes;
+    return this.#writePosition.offset >= this.#options.segmentBytes;
   }
 
   /** Creates the next segment durably, before any batch is written there. */
   begin(summary: LogSummary, done: Completion<void>): void {
-    const { sequence, offset, nextBatch } = this.#end;
+    const { sequence, offset, nextBatchSequence } = this.#writePosition;
     const next = sequence + 1;
-    const header = { ...summary, sequence: next, previousEnd: offset, nextBatch };
+    const header = { ...summary, sequence: next, previousSegmentBytes: offset, nextBatchSequence };
     const { growthBytesMin } = this.#options;
     const { length } = writeSegmentHeader(this.#identity, { ...header, fileBytes: 0 });
-    const fileBytes = sectorEnd(length + growthBytesMin);
+    const fileBytes = roundUpToSector(length + growthBytesMin);
     const file = new Uint8Array(fileBytes);
     file.set(writeSegmentHeader(this.#identity, { ...header, fileBytes }));
     const name = segmentFile(next);
-    this.#end = { sequence: next, offset: length, fileBytes, nextBatch };
+    this.#writePosition = { sequence: next, offset: length, fileBytes, nextBatchSequence };
     createDurably(this.#disk, name, file, done);
   }
 
@@ -81,25 +86,32 @@ export class SegmentWriter {
     { last, commit }: Pick<LogSummary, 'last' | 'commit'>,
     done: Completion<void>,
   ): void {
-    const { sequence, offset, nextBatch } = this.#end;
+    const { sequence, offset, nextBatchSequence } = this.#writePosition;
     this.#buffer.reset();
     const { end, fileBytes } = writeBatch(
       this.#buffer,
       sequence,
       offset,
       records,
-      { sequence: nextBatch, last, commit },
+      { sequence: nextBatchSequence, last, commit },
       (batchEnd) => this.#fileBytesFor(batchEnd),
     );
     const bytes = this.#buffer.written;
     const write: Step = (next) => this.#writeAndSync(offset, bytes, next);
-    const grown = this.#end.fileBytes;
-    this.#end = { sequence, offset: end, fileBytes, nextBatch: nextBatch + 1 };
-    if (fileBytes === grown) return write(done);
-    const isLarge = bytes.length * SHORT_BATCHES >= fileBytes - end;
+    const previousFileBytes = this.#writePosition.fileBytes;
+    this.#writePosition = {
+      sequence,
+      offset: end,
+      fileBytes,
+      nextBatchSequence: nextBatchSequence + 1,
+    };
+    if (fileBytes === previousFileBytes) return write(done);
+    const isLarge = bytes.length * ZERO_FILL_BATCHES_MIN >= fileBytes - end;
     const grow: Step = (next) =>
-      isLarge ? this.#lengthen(fileBytes, next) : this.#writeZeros(grown, fileBytes, next);
-    steps([grow, write], done);
+      isLarge
+        ? this.#lengthen(fileBytes, next)
+        : this.#writeZeros(previousFileBytes, fileBytes, next);
+    runInSequence([grow, write], done);
   }
 
   /** Rewrites and syncs bytes that the file already holds. */
@@ -112,11 +124,11 @@ export class SegmentWriter {
    * batch, so that a truncation exactly at its end is detected.
    */
   #fileBytesFor(end: number): number {
-    const { fileBytes } = this.#end;
+    const { fileBytes } = this.#writePosition;
     if (end + SECTOR_BYTES <= fileBytes) return fileBytes;
     const { growthBytesMin, growthBytesMax } = this.#options;
     const growth = Math.min(Math.max(fileBytes, growthBytesMin), growthBytesMax);
-    return sectorEnd(end + growth);
+    return roundUpToSector(end + growth);
   }
 
   /**
@@ -141,12 +153,12 @@ export class SegmentWriter {
   /** Queues the change and the sync together. The disk performs them in order. */
   #changeAndSync(offset: number, change: Step, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
-    let changed: Outcome<void> | null = null;
+    let changeOutcome: Outcome<void> | null = null;
     change((outcome) => {
-      changed = outcome;
+      changeOutcome = outcome;
     });
     this.#disk.fdatasync(name, (synced) => {
-      const outcome = changed?.ok === false ? changed : synced;
+      const outcome = changeOutcome?.ok === false ? changeOutcome : synced;
       done(outcome.ok ? outcome : failed(withFileAndOffset(name, offset, outcome.error)));
     });
   }

@@ -8,21 +8,21 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { createDurably } from './durable-file.ts';
 import {
+  encodeReceivedCount,
   type SnapshotLayout,
-  writeReceived,
   writeSnapshotHeader,
 } from './formats/snapshot-format.ts';
 import { corruptLogError, withFileAndOffset } from './log-error.ts';
-import { PARTIAL_FILE, snapshotFile, TEMPORARY_SUFFIX } from './names.ts';
-import { type Step, steps } from './steps.ts';
+import { PARTIAL_SNAPSHOT_FILE, snapshotFile, TEMPORARY_SUFFIX } from './names.ts';
+import { runInSequence, type Step } from './steps.ts';
 
 /**
  * A large snapshot is written and synced in pieces, so that it does not block the log's writes for
  * long.
  */
-const PIECE_BYTES = 2 ** 20;
+const BYTES_PER_SYNC = 2 ** 20;
 
-export interface PartialFile {
+export interface PartialSnapshotFile {
   readonly layout: SnapshotLayout;
   readonly receivedBytes: number;
 }
@@ -31,21 +31,25 @@ export class SnapshotFiles {
   readonly #disk: Disk;
   readonly #identity: RaftLogIdentity;
   readonly #digest: SnapshotDigest;
-  #partial: { readonly layout: SnapshotLayout; writtenBytes: number; syncedBytes: number } | null;
+  #partialSnapshot: {
+    readonly layout: SnapshotLayout;
+    writtenBytes: number;
+    syncedBytes: number;
+  } | null;
 
   constructor(
     disk: Disk,
     identity: RaftLogIdentity,
     digest: SnapshotDigest,
-    partial: PartialFile | null,
+    partial: PartialSnapshotFile | null,
   ) {
     this.#disk = disk;
     this.#identity = identity;
     this.#digest = digest;
-    this.#partial = null;
+    this.#partialSnapshot = null;
     if (partial === null) return;
     const { layout, receivedBytes } = partial;
-    this.#partial = { layout, writtenBytes: receivedBytes, syncedBytes: receivedBytes };
+    this.#partialSnapshot = { layout, writtenBytes: receivedBytes, syncedBytes: receivedBytes };
   }
 
   /** Saves this replica's own snapshot. The file gets its name once it is complete and synced. */
@@ -59,15 +63,15 @@ export class SnapshotFiles {
       (next) => disk.remove(temporary, next),
       (next) => disk.writeAt(temporary, 0, bytes, next),
     ];
-    for (let at = 0; at < data.length; at += PIECE_BYTES) {
-      const piece = data.subarray(at, at + PIECE_BYTES);
-      work.push((next) => disk.writeAt(temporary, layout.dataAt + at, piece, next));
+    for (let at = 0; at < data.length; at += BYTES_PER_SYNC) {
+      const piece = data.subarray(at, at + BYTES_PER_SYNC);
+      work.push((next) => disk.writeAt(temporary, layout.dataOffset + at, piece, next));
       work.push((next) => disk.fdatasync(temporary, next));
     }
     work.push((next) => disk.fdatasync(temporary, next));
     work.push((next) => disk.rename(temporary, name, next));
     work.push((next) => disk.syncDir(next));
-    steps(work, (outcome) =>
+    runInSequence(work, (outcome) =>
       done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
     );
   }
@@ -75,34 +79,37 @@ export class SnapshotFiles {
   /** Writes consecutive chunks of one snapshot, with one sync for all of them. */
   receive(chunks: readonly PersistSnapshotChunk[], done: Completion<void>): void {
     const work: Step[] = [];
-    let isNew = false;
+    let isNewFile = false;
     for (const { snapshot, offset, data } of chunks) {
       if (offset === 0) {
         work.push(...this.#begin(snapshot));
-        isNew = true;
+        isNewFile = true;
       }
-      const partial = this.#partial;
+      const partial = this.#partialSnapshot;
       assert(
         partial !== null && isSameSnapshot(partial.layout.snapshot, snapshot),
         'a begun snapshot',
       );
       assert(partial.writtenBytes === offset, 'chunks of a snapshot come in order');
       partial.writtenBytes += data.length;
-      const { dataAt } = partial.layout;
-      work.push((next) => this.#disk.writeAt(PARTIAL_FILE, dataAt + offset, data, next));
+      const { dataOffset } = partial.layout;
+      work.push((next) =>
+        this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, dataOffset + offset, data, next),
+      );
     }
-    const partial = this.#partial;
+    const partial = this.#partialSnapshot;
     assert(partial !== null, 'a begun snapshot');
     const { layout, syncedBytes, writtenBytes } = partial;
-    const received = writeReceived(layout, syncedBytes);
+    const received = encodeReceivedCount(layout, syncedBytes);
     work.push(
-      (next) => this.#disk.writeAt(PARTIAL_FILE, layout.receivedAt, received, next),
-      (next) => this.#disk.fdatasync(PARTIAL_FILE, next),
+      (next) =>
+        this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, layout.receivedCountOffset, received, next),
+      (next) => this.#disk.fdatasync(PARTIAL_SNAPSHOT_FILE, next),
     );
-    if (isNew) work.push((next) => this.#disk.syncDir(next));
-    steps(work, (outcome) => {
+    if (isNewFile) work.push((next) => this.#disk.syncDir(next));
+    runInSequence(work, (outcome) => {
       if (!outcome.ok)
-        return done(failed(withFileAndOffset(PARTIAL_FILE, syncedBytes, outcome.error)));
+        return done(failed(withFileAndOffset(PARTIAL_SNAPSHOT_FILE, syncedBytes, outcome.error)));
       partial.syncedBytes = writtenBytes;
       done(outcome);
     });
@@ -114,8 +121,8 @@ export class SnapshotFiles {
    */
   install(snapshot: Snapshot, done: Completion<void>): void {
     const name = snapshotFile(snapshot);
-    const partial = this.#partial;
-    this.#partial = null;
+    const partial = this.#partialSnapshot;
+    this.#partialSnapshot = null;
     if (partial === null || !isSameSnapshot(partial.layout.snapshot, snapshot)) {
       assert(snapshot.sizeBytes === 0, 'a snapshot is installed after it was received');
       return createDurably(
@@ -126,19 +133,25 @@ export class SnapshotFiles {
       );
     }
     assert(partial.syncedBytes === snapshot.sizeBytes, 'a snapshot is installed when it is whole');
-    steps(
-      [(next) => this.#disk.rename(PARTIAL_FILE, name, next), (next) => this.#disk.syncDir(next)],
+    runInSequence(
+      [
+        (next) => this.#disk.rename(PARTIAL_SNAPSHOT_FILE, name, next),
+        (next) => this.#disk.syncDir(next),
+      ],
       (outcome) => done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
     );
   }
 
   discardReceived(snapshot: Snapshot, done: Completion<void>): void {
-    const partial = this.#partial;
-    const isOther = partial !== null && !isSameSnapshot(partial.layout.snapshot, snapshot);
-    if (!isOther) this.#partial = null;
+    const partial = this.#partialSnapshot;
+    const isOtherSnapshot = partial !== null && !isSameSnapshot(partial.layout.snapshot, snapshot);
+    if (!isOtherSnapshot) this.#partialSnapshot = null;
     // Keep the partial file if it belongs to another snapshot. In that case remove a file that does
     // not exist, only so that `done` is still called asynchronously.
-    this.#disk.remove(isOther ? `${PARTIAL_FILE}${TEMPORARY_SUFFIX}` : PARTIAL_FILE, done);
+    this.#disk.remove(
+      isOtherSnapshot ? `${PARTIAL_SNAPSHOT_FILE}${TEMPORARY_SUFFIX}` : PARTIAL_SNAPSHOT_FILE,
+      done,
+    );
   }
 
   discard(snapshot: Snapshot, done: Completion<void>): void {
@@ -152,9 +165,9 @@ export class SnapshotFiles {
     done: Completion<Uint8Array>,
   ): void {
     const length = Math.min(lengthBytes, snapshot.sizeBytes - offset);
-    const name = snapshot.sizeBytes === 0 ? PARTIAL_FILE : snapshotFile(snapshot);
+    const name = snapshot.sizeBytes === 0 ? PARTIAL_SNAPSHOT_FILE : snapshotFile(snapshot);
     const { layout } = writeSnapshotHeader(this.#identity, snapshot);
-    this.#disk.readAt(name, layout.dataAt + offset, Math.max(0, length), (outcome) => {
+    this.#disk.readAt(name, layout.dataOffset + offset, Math.max(0, length), (outcome) => {
       if (!outcome.ok) return done(failed(withFileAndOffset(name, offset, outcome.error)));
       if (outcome.value.length < length) {
         return done(failed(corruptLogError(name, offset, 'the snapshot is truncated or missing')));
@@ -164,11 +177,12 @@ export class SnapshotFiles {
   }
 
   verify(snapshot: Snapshot, done: Completion<boolean>): void {
-    const layout = this.#partial?.layout ?? null;
+    const layout = this.#partialSnapshot?.layout ?? null;
     const isPartialOfSnapshot = layout !== null && isSameSnapshot(layout.snapshot, snapshot);
     const length = isPartialOfSnapshot ? snapshot.sizeBytes : 0;
-    this.#disk.readAt(PARTIAL_FILE, layout?.dataAt ?? 0, length, (outcome) => {
-      if (!outcome.ok) return done(failed(withFileAndOffset(PARTIAL_FILE, 0, outcome.error)));
+    this.#disk.readAt(PARTIAL_SNAPSHOT_FILE, layout?.dataOffset ?? 0, length, (outcome) => {
+      if (!outcome.ok)
+        return done(failed(withFileAndOffset(PARTIAL_SNAPSHOT_FILE, 0, outcome.error)));
       const data = outcome.value;
       hashParts(this.#digest, [data], (digest) =>
         done(succeeded(data.length === snapshot.sizeBytes && digest === snapshot.digest)),
@@ -179,10 +193,10 @@ export class SnapshotFiles {
   /** Starts a new partial file, so that bytes of an earlier attempt cannot be taken as received. */
   #begin(snapshot: Snapshot): readonly Step[] {
     const { bytes, layout } = writeSnapshotHeader(this.#identity, snapshot);
-    this.#partial = { layout, writtenBytes: 0, syncedBytes: 0 };
+    this.#partialSnapshot = { layout, writtenBytes: 0, syncedBytes: 0 };
     return [
-      (next) => this.#disk.remove(PARTIAL_FILE, next),
-      (next) => this.#disk.writeAt(PARTIAL_FILE, 0, bytes, next),
+      (next) => this.#disk.remove(PARTIAL_SNAPSHOT_FILE, next),
+      (next) => this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, 0, bytes, next),
     ];
   }
 }

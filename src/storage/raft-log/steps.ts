@@ -4,7 +4,7 @@ import { callEach, runPlainSteps } from '../../util/steps.ts';
 /** A disk operation. The next step starts only after this step has succeeded. */
 export type Step = (next: Completion<void>) => void;
 
-export function steps(all: readonly Step[], done: Completion<void>): void {
+export function runInSequence(all: readonly Step[], done: Completion<void>): void {
   runPlainSteps(
     callEach(all, (step, next) => step(next)),
     done,

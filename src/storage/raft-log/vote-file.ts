@@ -9,8 +9,8 @@ import { DwcpError } from '../../util/errors.ts';
 import { MAGIC_STATE, readFileHeader, writeFileHeader } from './formats/file-header.ts';
 
 /** The vote file holds two copies of the term and vote, each in a disk block of its own. */
-const COPY_BYTES = 4096;
-export const VOTE_FILE_BYTES: number = 2 * COPY_BYTES;
+const VOTE_COPY_BYTES = 4096;
+export const VOTE_FILE_BYTES: number = 2 * VOTE_COPY_BYTES;
 
 export interface StoredVote {
   /** A counter that rises with every write. */
@@ -30,7 +30,10 @@ export interface StoredVote {
 }
 
 /** Encodes the vote file, which holds two identical copies of the term and vote. */
-export function writeVote(identity: RaftLogIdentity, stored: StoredVote): Uint8Array<ArrayBuffer> {
+export function encodeVoteFile(
+  identity: RaftLogIdentity,
+  stored: StoredVote,
+): Uint8Array<ArrayBuffer> {
   const copy = writeFileHeader(MAGIC_STATE, identity, (to) => {
     to.u64(stored.sequence);
     to.u64(stored.term);
@@ -40,7 +43,7 @@ export function writeVote(identity: RaftLogIdentity, stored: StoredVote): Uint8A
   });
   const file = new Uint8Array(VOTE_FILE_BYTES);
   file.set(copy);
-  file.set(copy, COPY_BYTES);
+  file.set(copy, VOTE_COPY_BYTES);
   return file;
 }
 
@@ -53,13 +56,13 @@ export function readVote(
   identity: RaftLogIdentity,
   name: string,
 ): StoredVote | null {
-  const first = readCopy(file, 0, identity, name);
-  const second = readCopy(file, COPY_BYTES, identity, name);
+  const first = readVoteCopy(file, 0, identity, name);
+  const second = readVoteCopy(file, VOTE_COPY_BYTES, identity, name);
   if (first === null || second === null) return first ?? second;
   return first.sequence >= second.sequence ? first : second;
 }
 
-function readCopy(
+function readVoteCopy(
   file: Uint8Array,
   at: number,
   identity: RaftLogIdentity,

@@ -9,19 +9,19 @@ import { STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts
 import { DwcpError } from '../../util/errors.ts';
 
 export const PAGE_BYTES = 4_096;
-const SAMPLE_BYTES = 16_384;
+const COMPRESSION_SAMPLE_BYTES = 16_384;
 /**
  * A chunk is stored compressed only if it shrinks to this fraction. A smaller gain is not worth
  * decompressing at every read.
  */
-const PACKED_SHARE_MAX = 0.75;
+const COMPRESSED_FRACTION_MAX = 0.75;
 
 export function paddedBytes({ storedBytes }: StateChunk): number {
   return Math.ceil(storedBytes / PAGE_BYTES) * PAGE_BYTES;
 }
 
 /** Validates a chunk list from a peer or the disk, because each hash becomes a file name. */
-export function areChunks(value: unknown): value is readonly StateChunk[] {
+export function isValidChunkList(value: unknown): value is readonly StateChunk[] {
   return Array.isArray(value) && value.length <= STATE_LIMITS.chunks && value.every(isChunk);
 }
 
@@ -39,9 +39,11 @@ function isChunk(value: Partial<StateChunk> | null): boolean {
  * Prepares a chunk for storage: compresses it if a sample compresses well, and hashes the result.
  * Only the publishing host does this; the others transfer and store the compressed bytes.
  */
-export async function pack(bytes: Uint8Array): Promise<{ chunk: StateChunk; stored: Uint8Array }> {
+export async function packChunk(
+  bytes: Uint8Array,
+): Promise<{ chunk: StateChunk; stored: Uint8Array }> {
   const stored =
-    ((await compressIfSmaller(bytes.subarray(0, SAMPLE_BYTES))) &&
+    ((await compressIfSmaller(bytes.subarray(0, COMPRESSION_SAMPLE_BYTES))) &&
       (await compressIfSmaller(bytes))) ??
     bytes;
   return {
@@ -53,11 +55,11 @@ export async function pack(bytes: Uint8Array): Promise<{ chunk: StateChunk; stor
 async function compressIfSmaller(bytes: Uint8Array): Promise<Uint8Array | null> {
   const { compress } = await import('lz4-napi');
   const packed = await compress(bytes);
-  return packed.length <= PACKED_SHARE_MAX * bytes.length ? packed : null;
+  return packed.length <= COMPRESSED_FRACTION_MAX * bytes.length ? packed : null;
 }
 
 /** Decompresses a stored chunk if necessary. Null if the result does not have the chunk's size. */
-export async function unpack(
+export async function unpackChunk(
   { sizeBytes }: StateChunk,
   stored: Buffer,
 ): Promise<Uint8Array | null> {
@@ -98,7 +100,7 @@ export async function withFile<T>(
 }
 
 /** Wraps an error as `ERR_DWCP_STORAGE`, unless it is already a `DwcpError`. */
-export function shelfError(cause: unknown): DwcpError {
+export function toStateStorageError(cause: unknown): DwcpError {
   if (cause instanceof DwcpError) return cause;
   const { message, code: errno = 'error' } = cause as NodeJS.ErrnoException;
   const hint = 'Check the free space and the permissions of the data directory.';

@@ -12,7 +12,13 @@ import type {
 import type { Region } from '../../ports/memory.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { PAGE_BYTES, paddedBytes, readVerifiedChunk, shelfError, withFile } from './chunk-file.ts';
+import {
+  PAGE_BYTES,
+  paddedBytes,
+  readVerifiedChunk,
+  toStateStorageError,
+  withFile,
+} from './chunk-file.ts';
 
 interface RunningTransfer {
   /** Settles once the transfer has closed its file. */
@@ -20,14 +26,14 @@ interface RunningTransfer {
   close(): void;
 }
 
-const EPOCH = 1;
-const CLOSED = new DwcpError(
+const CHUNK_TRANSFER_EPOCH = 1;
+const TRANSFER_CANCELLED_ERROR = new DwcpError(
   'ERR_DWCP_CLOSED',
   'a transfer between hosts was cancelled before it finished; it carried data that an application had published to the cluster through the dwcp library',
 );
 
 /** Keeps a region and its transfer open until the first call of `end`, and then closes both. */
-class OpenTransfer {
+class TransferLifetime {
   end: (error: DwcpError | null) => void = () => {};
   #isOver = false;
   readonly #endResult = new Promise<DwcpError | null>((resolve) => {
@@ -54,20 +60,23 @@ export function serveChunk(
   link: BulkLink,
   { chunk, transferId }: ChunkTransfer,
 ): RunningTransfer {
-  const carriage = new OpenTransfer();
+  const lifetime = new TransferLifetime();
   const ended = withFile(path, 'r+', ({ fd }) => {
     const region = mapRegion({ fd, sizeBytes: paddedBytes(chunk), offsetBytes: 0 });
-    return carriage.carry(region, () => {
+    return lifetime.carry(region, () => {
       const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
       pages.addAll();
-      const sender = link.sendPages({ transferId, epoch: EPOCH, region }, (event) => {
-        carriage.end(event.type === 'failed' ? event.error : null);
-      });
+      const sender = link.sendPages(
+        { transferId, epoch: CHUNK_TRANSFER_EPOCH, region },
+        (event) => {
+          lifetime.end(event.type === 'failed' ? event.error : null);
+        },
+      );
       sender.send(pages);
       return sender;
     });
   });
-  return { ended, close: () => carriage.end(CLOSED) };
+  return { ended, close: () => lifetime.end(TRANSFER_CANCELLED_ERROR) };
 }
 
 /**
@@ -80,20 +89,21 @@ export function receiveChunkToFile(
   { state, chunk, peer, transferId }: ChunkTransfer,
   listener: (event: ChunkReceiveEvent) => void,
 ): ChunkReceiver & RunningTransfer {
-  const carriage = new OpenTransfer();
-  const part = `${path}.${transferId}`;
-  const written = withFile(part, 'w+', async (file) => {
+  const lifetime = new TransferLifetime();
+  const temporaryPath = `${path}.${transferId}`;
+  const written = withFile(temporaryPath, 'w+', async (file) => {
     await file.truncate(paddedBytes(chunk));
     const image = new DiskImage(paddedBytes(chunk), null, file.fd);
     const region = image.writeRegion();
-    const carried = carriage.carry(region, () => {
-      const receiver = link.receivePages({ transferId, epoch: EPOCH, region }, ({ error }) =>
-        carriage.end(error),
+    const transferEnded = lifetime.carry(region, () => {
+      const receiver = link.receivePages(
+        { transferId, epoch: CHUNK_TRANSFER_EPOCH, region },
+        ({ error }) => lifetime.end(error),
       );
       listener({ type: 'ready' });
       return receiver;
     });
-    await carried.finally(() => image.close({ flushes: false }));
+    await transferEnded.finally(() => image.close({ flushes: false }));
     if ((await readVerifiedChunk(file, chunk)) === null) {
       const what = `received corrupt data from ${peer}: a part of "${state.name}", which an application on ${state.origin} published to the cluster, does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what, {
@@ -101,14 +111,18 @@ export function receiveChunkToFile(
       });
     }
     await file.datasync();
-    await rename(part, path);
+    await rename(temporaryPath, path);
   });
   const ended = written.then(
     () => listener({ type: 'verified' }),
     async (error: unknown) => {
-      listener({ type: 'failed', error: shelfError(error) });
-      await rm(part, { force: true });
+      listener({ type: 'failed', error: toStateStorageError(error) });
+      await rm(temporaryPath, { force: true });
     },
   );
-  return { ended, verify: () => carriage.end(null), close: () => carriage.end(CLOSED) };
+  return {
+    ended,
+    verify: () => lifetime.end(null),
+    close: () => lifetime.end(TRANSFER_CANCELLED_ERROR),
+  };
 }

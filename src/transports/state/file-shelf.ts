@@ -15,14 +15,14 @@ import {
 } from '../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
-import { complete } from '../../util/promised.ts';
-import { shelfError } from './chunk-file.ts';
+import { completeFromPromise } from '../../util/promised.ts';
+import { toStateStorageError } from './chunk-file.ts';
 import { receiveChunkToFile, serveChunk } from './chunk-transfer.ts';
-import { ifMissing, StateDirectory } from './state-directory.ts';
+import { fallbackOnEnoent, StateDirectory } from './state-directory.ts';
 
 export class FileShelf implements StateStore {
   readonly #root: string;
-  readonly #transfers = new Set<Promise<unknown>>();
+  readonly #runningTransfers = new Set<Promise<unknown>>();
   #queueTail: Promise<unknown> = Promise.resolve();
 
   /** `root` is created when the first state is stored. */
@@ -31,7 +31,7 @@ export class FileShelf implements StateStore {
   }
 
   begin(manifest: StateManifest, done: Completion<readonly string[]>): void {
-    complete(
+    completeFromPromise(
       () =>
         this.#runSerialized(async () =>
           (await this.#createStateDirectory(manifest)).begin(manifest.chunks),
@@ -41,7 +41,7 @@ export class FileShelf implements StateStore {
   }
 
   commit(manifest: StateManifest, done: Completion<void>): void {
-    complete(
+    completeFromPromise(
       () => this.#runSerialized(() => this.#stateDirectory(manifest).commit(manifest.chunks)),
       done,
     );
@@ -59,7 +59,7 @@ export class FileShelf implements StateStore {
 
   serve(link: BulkLink, transfer: ChunkTransfer, done: Completion<void>): { close(): void } {
     const serving = this.#trackTransfer(serveChunk(this.#pathOf(transfer), link, transfer));
-    complete(() => withShelfErrors(serving.ended), done);
+    completeFromPromise(() => withShelfErrors(serving.ended), done);
     return serving;
   }
 
@@ -97,11 +97,11 @@ export class FileShelf implements StateStore {
   }
 
   async settled(): Promise<void> {
-    await Promise.all([this.#queueTail, ...this.#transfers]);
+    await Promise.all([this.#queueTail, ...this.#runningTransfers]);
   }
 
   async #names(): Promise<readonly string[]> {
-    return (await readdir(this.#root).catch(ifMissing([]))).sort();
+    return (await readdir(this.#root).catch(fallbackOnEnoent([]))).sort();
   }
 
   async #createStateDirectory(state: StateName): Promise<StateDirectory> {
@@ -127,9 +127,9 @@ export class FileShelf implements StateStore {
   }
 
   #trackTransfer<T extends { readonly ended: Promise<void> }>(transfer: T): T {
-    const forget = (): void => void this.#transfers.delete(settled);
+    const forget = (): void => void this.#runningTransfers.delete(settled);
     const settled = transfer.ended.then(forget, forget);
-    this.#transfers.add(settled);
+    this.#runningTransfers.add(settled);
     return transfer;
   }
 
@@ -141,5 +141,5 @@ export class FileShelf implements StateStore {
 }
 
 function withShelfErrors<T>(work: Promise<T>): Promise<T> {
-  return work.catch((error: unknown) => Promise.reject(shelfError(error)));
+  return work.catch((error: unknown) => Promise.reject(toStateStorageError(error)));
 }

@@ -7,9 +7,16 @@ import { readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { areChunks, pack, paddedBytes, readVerifiedChunk, unpack, withFile } from './chunk-file.ts';
+import {
+  isValidChunkList,
+  packChunk,
+  paddedBytes,
+  readVerifiedChunk,
+  unpackChunk,
+  withFile,
+} from './chunk-file.ts';
 
-const MANIFEST = 'manifest.json';
+const MANIFEST_FILE = 'manifest.json';
 /**
  * How many chunk files are processed concurrently. libuv has four threads, and one must stay free
  * for the replicated log's disk writes.
@@ -25,15 +32,17 @@ export class StateDirectory {
 
   /** The chunks of the last complete version, or null if there is none. */
   async chunks(): Promise<readonly StateChunk[] | null> {
-    const text = await readFile(join(this.path, MANIFEST), 'utf8').catch(ifMissing(null));
+    const text = await readFile(join(this.path, MANIFEST_FILE), 'utf8').catch(
+      fallbackOnEnoent(null),
+    );
     if (text === null) return null;
     try {
       const chunks: unknown = JSON.parse(text);
-      if (areChunks(chunks)) return chunks;
+      if (isValidChunkList(chunks)) return chunks;
     } catch {
       // Invalid JSON is reported as damage below.
     }
-    throw this.#damagedStateError(MANIFEST);
+    throw this.#damagedStateError(MANIFEST_FILE);
   }
 
   /** Removes the leftovers of earlier attempts, and resolves with the hashes of the chunks already stored. */
@@ -50,11 +59,11 @@ export class StateDirectory {
 
   async commit(chunks: readonly StateChunk[]): Promise<void> {
     const names = new Set(await readdir(this.path));
-    const lost = chunks.find(({ hash }) => !names.has(hash));
-    if (lost !== undefined) throw this.#damagedStateError(lost.hash);
+    const missingChunk = chunks.find(({ hash }) => !names.has(hash));
+    if (missingChunk !== undefined) throw this.#damagedStateError(missingChunk.hash);
     const text = Buffer.from(JSON.stringify(chunks));
     await syncDirectory(this.path);
-    await this.#replace(MANIFEST, `${MANIFEST}.new`, text, text.length);
+    await this.#replace(MANIFEST_FILE, `${MANIFEST_FILE}.new`, text, text.length);
     await Promise.all(
       [this.path, dirname(this.path), dirname(dirname(this.path))].map(syncDirectory),
     );
@@ -68,7 +77,7 @@ export class StateDirectory {
       (_, at) => at * chunkBytes,
     );
     const chunks = await mapConcurrently(offsets, async (offset) => {
-      const { chunk, stored } = await pack(bytes.subarray(offset, offset + chunkBytes));
+      const { chunk, stored } = await packChunk(bytes.subarray(offset, offset + chunkBytes));
       if (await this.#readStoredChunk(chunk)) return chunk;
       await this.#replace(chunk.hash, `${offset}.new`, stored, paddedBytes(chunk));
       return chunk;
@@ -81,15 +90,15 @@ export class StateDirectory {
     const chunks = await this.chunks();
     if (chunks === null) return null;
     let sizeBytes = 0;
-    const places = chunks.map((chunk) => {
+    const chunkOffsets = chunks.map((chunk) => {
       sizeBytes += chunk.sizeBytes;
       return { chunk, offset: sizeBytes - chunk.sizeBytes };
     });
     const whole = Buffer.alloc(sizeBytes);
     // Each chunk is copied as it comes, because one copy of all would hold up the event loop.
-    await mapConcurrently(places, async ({ chunk, offset }) => {
+    await mapConcurrently(chunkOffsets, async ({ chunk, offset }) => {
       const stored = await this.#readStoredChunk(chunk);
-      const bytes = stored && (await unpack(chunk, stored));
+      const bytes = stored && (await unpackChunk(chunk, stored));
       if (bytes === null) throw this.#damagedStateError(chunk.hash);
       whole.set(bytes, offset);
     });
@@ -99,16 +108,21 @@ export class StateDirectory {
   #readStoredChunk(chunk: StateChunk): Promise<Buffer | null> {
     return withFile(join(this.path, chunk.hash), 'r', (file) =>
       readVerifiedChunk(file, chunk),
-    ).catch(ifMissing(null));
+    ).catch(fallbackOnEnoent(null));
   }
 
-  async #replace(name: string, draft: string, bytes: Uint8Array, fileBytes: number): Promise<void> {
-    await withFile(join(this.path, draft), 'w', async (file) => {
+  async #replace(
+    name: string,
+    temporaryName: string,
+    bytes: Uint8Array,
+    fileBytes: number,
+  ): Promise<void> {
+    await withFile(join(this.path, temporaryName), 'w', async (file) => {
       await file.writeFile(bytes);
       if (fileBytes > bytes.length) await file.truncate(fileBytes);
       await file.datasync();
     });
-    await rename(join(this.path, draft), join(this.path, name));
+    await rename(join(this.path, temporaryName), join(this.path, name));
   }
 
   /**
@@ -116,7 +130,7 @@ export class StateDirectory {
    * files.
    */
   async #keepOnly(chunks: readonly StateChunk[]): Promise<ReadonlySet<string>> {
-    const namesToKeep = new Set([MANIFEST, ...chunks.map(({ hash }) => hash)]);
+    const namesToKeep = new Set([MANIFEST_FILE, ...chunks.map(({ hash }) => hash)]);
     const names = await readdir(this.path);
     await mapConcurrently(
       names.filter((name) => !namesToKeep.has(name)),
@@ -138,10 +152,10 @@ export class StateDirectory {
   }
 }
 
-export function ifMissing<T>(instead: T): (error: NodeJS.ErrnoException) => T {
+export function fallbackOnEnoent<T>(fallback: T): (error: NodeJS.ErrnoException) => T {
   return (error) => {
     if (error.code !== 'ENOENT') throw error;
-    return instead;
+    return fallback;
   };
 }
 
@@ -157,12 +171,12 @@ async function mapConcurrently<T, R>(
   items: readonly T[],
   work: (item: T) => Promise<R>,
 ): Promise<R[]> {
-  const answers: R[] = [];
+  const results: R[] = [];
   const remainingItems = items.entries();
   const workers = Array.from({ length: CONCURRENT_FILES_MAX }, async () => {
-    for (const [at, item] of remainingItems) answers[at] = await work(item);
+    for (const [at, item] of remainingItems) results[at] = await work(item);
   });
   await Promise.allSettled(workers);
   await Promise.all(workers);
-  return answers;
+  return results;
 }

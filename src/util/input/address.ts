@@ -9,7 +9,8 @@ export interface Address {
   readonly port: number;
 }
 
-const NAME = /^(?=.{1,253}$)[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?(?:\.[A-Za-z0-9_-]+)*\.?$/;
+const HOST_NAME_PATTERN =
+  /^(?=.{1,253}$)[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?(?:\.[A-Za-z0-9_-]+)*\.?$/;
 
 export const port: Validator<number> = integerInRange({ min: 0, max: 65_535 });
 
@@ -20,7 +21,7 @@ export const host: Validator<string> = {
     const text = value.trim().replace(/^\[(.*)\]$/, '$1');
     if (text.includes(':')) return isIpv6(text) ? text : null;
     if (/^[\d.]+$/.test(text)) return isIpv4(text) ? text : null;
-    return NAME.test(text) ? text : null;
+    return HOST_NAME_PATTERN.test(text) ? text : null;
   },
 };
 
@@ -29,7 +30,7 @@ export const address: Validator<Address> = {
   allowed:
     'HOST:PORT with a port from 0 to 65535, such as 10.0.0.1:7000, [::1]:7000 or host-a:7000',
   read: (value) => {
-    const parts = typeof value === 'string' ? partsOf(value.trim()) : value;
+    const parts = typeof value === 'string' ? splitHostPort(value.trim()) : value;
     if (typeof parts !== 'object' || parts === null) return null;
     const fields = parts as { readonly host?: unknown; readonly port?: unknown };
     const [name, number] = [host.read(fields.host), port.read(fields.port)];
@@ -45,7 +46,7 @@ export function formatAddress({ host: name, port: number }: Address): string {
 /**
  * Splits `HOST:PORT`. An IPv6 address needs brackets, or its last group would look like the port.
  */
-function partsOf(text: string): object | null {
+function splitHostPort(text: string): object | null {
   const match = /^(\[[^\]]*\]|[^:]*):(\d{1,5})$/.exec(text);
   return match === null ? null : { host: match[1], port: match[2] };
 }

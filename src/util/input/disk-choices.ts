@@ -7,8 +7,8 @@ export const diskChoices: Validator<Readonly<Record<string, string>>> = {
   allowed: 'for each disk by its name: copy, shared, or a full path at the destination',
   read: (value) => {
     const choices = record.read(value);
-    const isFit = choices !== null && Object.values(choices).every(isDiskChoice);
-    return isFit ? (choices as Readonly<Record<string, string>>) : null;
+    const isValid = choices !== null && Object.values(choices).every(isDiskChoice);
+    return isValid ? (choices as Readonly<Record<string, string>>) : null;
   },
 };
 

@@ -6,17 +6,17 @@ import type { Validator } from './validator.ts';
  * memfd.
  */
 export const GUEST_NAME_BYTES_MAX = 240;
-const TEXT_BYTES_MAX = 255;
+const OPERATOR_NAME_BYTES_MAX = 255;
 
 /** No control characters, line separators, slashes or lone surrogates. */
-const GUEST_NAME = /^(?!\.{1,2}$)(?=.*\S)[^/\p{Cc}\p{Cs}\p{Zl}\p{Zp}]+$/u;
-const NODE_ID = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
+const GUEST_NAME_PATTERN = /^(?!\.{1,2}$)(?=.*\S)[^/\p{Cc}\p{Cs}\p{Zl}\p{Zp}]+$/u;
+const NODE_ID_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
 /** Any name that libvirt and Proxmox accept, such as "Web Server 01" or "données". */
 export const guestName: Validator<string> = {
   allowed: `a name of 1 to ${GUEST_NAME_BYTES_MAX} bytes without "/" and control characters, such as "Web Server 01"`,
   read: (value) => {
-    const isName = typeof value === 'string' && GUEST_NAME.test(value);
+    const isName = typeof value === 'string' && GUEST_NAME_PATTERN.test(value);
     return isName && utf8Length(value) <= GUEST_NAME_BYTES_MAX ? value : null;
   },
 };
@@ -24,15 +24,15 @@ export const guestName: Validator<string> = {
 /** Restricted, because a node id is used in certificates, actor paths and file names. */
 export const nodeId: Validator<string> = {
   allowed: 'a node id: 1 to 63 letters, digits, ".", "-" and "_", such as host-a',
-  read: (value) => (typeof value === 'string' && NODE_ID.test(value) ? value : null),
+  read: (value) => (typeof value === 'string' && NODE_ID_PATTERN.test(value) ? value : null),
 };
 
 /** The name of the operator who gave a command, as the replicated log records it. */
 export const operatorName: Validator<string> = {
-  allowed: `a name of 1 to ${TEXT_BYTES_MAX} bytes`,
+  allowed: `a name of 1 to ${OPERATOR_NAME_BYTES_MAX} bytes`,
   read: (value) => {
     const isText = typeof value === 'string' && /^\P{Cs}+$/u.test(value);
-    return isText && utf8Length(value) <= TEXT_BYTES_MAX ? value : null;
+    return isText && utf8Length(value) <= OPERATOR_NAME_BYTES_MAX ? value : null;
   },
 };
 

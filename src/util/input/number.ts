@@ -16,7 +16,7 @@ export function integerInRange({ min, max, multipleOf = 1 }: Range): Validator<n
   return {
     allowed: `a whole number from ${min} to ${max}${step}`,
     read: (value) => {
-      const number = numberOf(value);
+      const number = toNumberOrNaN(value);
       const fits = Number.isSafeInteger(number) && number >= min && number <= max;
       return fits && number % multipleOf === 0 ? number : null;
     },
@@ -37,7 +37,10 @@ export function numberInRange({ min, max }: Range): Validator<number> {
 /** Bytes, or bytes per second, as a number or as people write them: `512MiB`, `1Gbit/s`. */
 export function byteAmount(allowed: string, range: Range): Validator<number> {
   const { read } = integerInRange(range);
-  return { allowed, read: (value) => read(typeof value === 'string' ? sizeOf(value) : value) };
+  return {
+    allowed,
+    read: (value) => read(typeof value === 'string' ? parseBytesOrNaN(value) : value),
+  };
 }
 
 /** Accepts one of the keywords in any letter case, and returns its canonical spelling. */
@@ -53,10 +56,10 @@ export function keyword<W extends string>(keywords: readonly W[]): Validator<W> 
 
 export const flag: Validator<boolean> = {
   allowed: 'true or false',
-  read: (value) => (typeof value === 'boolean' ? value : (FLAGS.get(value) ?? null)),
+  read: (value) => (typeof value === 'boolean' ? value : (BOOLEAN_BY_TEXT.get(value) ?? null)),
 };
 
-const FLAGS: ReadonlyMap<unknown, boolean> = new Map([
+const BOOLEAN_BY_TEXT: ReadonlyMap<unknown, boolean> = new Map([
   ['true', true],
   ['false', false],
 ]);
@@ -69,13 +72,13 @@ export function either<A, B>(one: Validator<A>, other: Validator<B>): Validator<
   };
 }
 
-function numberOf(value: unknown): number {
+function toNumberOrNaN(value: unknown): number {
   const isNumeral = typeof value === 'string' && /^\s*[+-]?\d+\s*$/.test(value);
   if (isNumeral) return Number(value);
   return typeof value === 'number' ? value : Number.NaN;
 }
 
-function sizeOf(text: string): number {
+function parseBytesOrNaN(text: string): number {
   try {
     return parseBytes(text);
   } catch {

@@ -11,7 +11,7 @@ const Wire = protobuf.parse(proto).root.lookupType('trial.Echo');
 
 export function echoProtocol(core: EchoCore): Protocol {
   return {
-    prefix: 'echo',
+    routePrefix: 'echo',
     spawn: (host, { send }) =>
       host.spawn({
         name: 'echo',

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MigrationShell } from '../../../src/actors/migration/shell.ts';
+import { MigrationEffectRunner } from '../../../src/actors/migration/shell.ts';
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
 import { Group } from '../../sim/agent-group.ts';
@@ -21,8 +21,10 @@ test('under PBFT, a source accepts "VM resumed" only with the destination\'s sig
   const isAccepted = (attestation: Uint8Array | null = null): boolean => {
     const envelope = { resumed: { migrationId: 'm2', word: attestation } };
     return (
-      new MigrationShell('m2', null, dependencies).translate({ type: 'envelope', envelope }) !==
-      null
+      new MigrationEffectRunner('m2', null, dependencies).translate({
+        type: 'envelope',
+        envelope,
+      }) !== null
     );
   };
   for (const migrationId of ['m1', 'm2']) {

@@ -18,9 +18,9 @@ function prepared(engine: EngineName) {
     propose: (command, _, done) => queue.push(() => done(succeeded(log.machine.apply(command)))),
     get: (vm) => log.machine.get(vm),
     history: () => null,
-    highestEpochGone: () => 0,
+    highestRetiredEpoch: () => 0,
     list: () => log.machine.list(),
-    onChange: (listener) => log.listeners.push(listener),
+    onChange: (listener) => log.ownershipListeners.push(listener),
     group: () => log.group(),
   };
   log.machine.apply({ type: 'register', vm: 'vm1', host: 'a' });
@@ -71,7 +71,7 @@ test('freezing a VM adds no log entry under Raft, but is logged if the cluster s
   const voterKeys = initialVoters.map((host, at) => simulatedVoterKey(host, at));
   const proposal = { engine: 'pbft', adds: null, removes: null, voterKeys } as const;
   log.machine.apply({ type: 'consent', era: 1, host: 'c', motion: proposal, atMs: 1, why: '' });
-  log.beginEra({ initialVoters, lastState: log.machine.encode() });
+  log.beginEra({ initialVoters, stateAfterLastEntry: log.machine.encode() });
   commit();
   assert.deepEqual(run(), ['b']);
 });

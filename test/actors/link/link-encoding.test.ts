@@ -29,7 +29,7 @@ function linkOf(world: World, probedBytesPerSec: number) {
 }
 
 function limit(bytesPerSec: number): LinkCommand {
-  return { type: 'setMaxBandwidth', bytesPerSec, operatorsBytesPerSec: bytesPerSec };
+  return { type: 'setMaxBandwidth', bytesPerSec, configuredBytesPerSec: bytesPerSec };
 }
 
 onWorld(
@@ -69,7 +69,11 @@ onWorld(
     assert.deepEqual(after({ type: 'setMode', policy: 'datacenter' }), RAW);
     assert.deepEqual(after({ type: 'setMode', policy: 'auto' }), limited);
     assert.deepEqual(after(limit(0)), RAW);
-    const cpuCap = { type: 'setMaxBandwidth', bytesPerSec: 30e6, operatorsBytesPerSec: 0 } as const;
+    const cpuCap = {
+      type: 'setMaxBandwidth',
+      bytesPerSec: 30e6,
+      configuredBytesPerSec: 0,
+    } as const;
     assert.deepEqual(after(cpuCap), RAW);
   },
 );

@@ -51,6 +51,6 @@ test("a dry run fails if the cluster's log shows another owner or a migration in
 
 test('a dry run fails while the data connections to the destination are blocked', () => {
   const view = new NodeView();
-  view.problems.set('b', new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'no bulk stream'));
+  view.linkProblemByPeer.set('b', new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'no bulk stream'));
   assert.equal(check(OURS, view), 'ERR_DWCP_PEER_UNREACHABLE');
 });

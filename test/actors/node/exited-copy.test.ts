@@ -6,7 +6,7 @@ for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
   test(`a migration is notified when its source VM process exits (state of the copy: ${copy})`, () => {
     const received: unknown[] = [];
     const source = {
-      copy: () => copy,
+      frozenCopyState: () => copy,
       ref: { tell: (message: unknown) => received.push(message) },
     };
     const dependencies = {

@@ -167,7 +167,7 @@ it('a migration held for cutover neither takes a concurrency slot nor limits the
   const options = { to: 'b', hold: true, holdIntervalMs: 10, maxBandwidth: 1_000 };
   const held = migrate(a, options, 'held', { guestName: 'vm1', mayWait: true });
   await until(() => a.view.isHolding('held') && b.view.isHolding('held'), 'both hosts hold it');
-  assert.equal(a.view.bandwidth.get('b'), 1_000);
+  assert.equal(a.view.bandwidthLimitByPeer.get('b'), 1_000);
   await Promise.all(migrateAll(a, ['vm2']));
   assert.equal(a.view.migrations.get('move-vm2')?.maxBandwidth, 0);
   assert.deepEqual([...b.view.guests.keys()], ['vm2']);

@@ -157,7 +157,7 @@ describe('adopting a VM', () => {
   it('does not start a second copy of an unresponsive VM that may still be running on this host', async () => {
     const host = new Host();
     host.log.apply({ type: 'register', vm: 'vm1', host: 'a' });
-    host.view.silent.set('vm1', 77);
+    host.view.unresponsivePidByVm.set('vm1', 77);
     const outcome = await host.adopt('vm1');
     assert.equal(codeOf(outcome), 'ERR_DWCP_GUEST_STATE');
     assert.match(outcome.ok ? '' : outcome.error.message, /process 77/);

@@ -31,7 +31,7 @@ function wire(defaultBytesPerSec: number = 0): Wire {
       tell: (command) => {
         if (command.type !== 'setMaxBandwidth') return 'accepted';
         rates.set(peer, command.bytesPerSec);
-        operators.set(peer, command.operatorsBytesPerSec);
+        operators.set(peer, command.configuredBytesPerSec);
         return 'accepted';
       },
     };
@@ -48,7 +48,7 @@ test("a migration's bandwidth limit applies to its link, can be changed at once,
   table.setMigration('m1', 'b', 100);
   assert.equal(rates.get('b'), 100);
   table.setMigration('m1', 'b', 300);
-  assert.deepEqual([rates.get('b'), view.bandwidth.get('b')], [300, 300]);
+  assert.deepEqual([rates.get('b'), view.bandwidthLimitByPeer.get('b')], [300, 300]);
   table.forget('m1');
   assert.equal(rates.get('b'), 0);
 });

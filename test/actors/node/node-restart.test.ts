@@ -1,7 +1,7 @@
 /** A restarted node finds the guests and VM names that its previous process left. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { upgrade } from '../../../src/actors/node/upgrade.ts';
+import { upgradeDataDirectory } from '../../../src/actors/node/upgrade.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { until } from '../../util/until.ts';
@@ -67,7 +67,7 @@ describe('a restarted node', () => {
   it("does not kill a VM that predates the cluster's log when another host has registered the same name", async () => {
     const [log, storage] = [newLog(), newStorage()];
     const copies = await leftBy(newLog(), storage, 'running');
-    await toPromise<void>((done) => upgrade(storage, '/data/a', done));
+    await toPromise<void>((done) => upgradeDataDirectory(storage, '/data/a', done));
     log.apply({ type: 'register', vm: 'vm', host: 'c' });
     for (let start = 0; start < 2; start += 1) {
       log.hasQuorum = false;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { TraceExport } from '../../../src/agent/telemetry/otlp.ts';
+import { TraceExporter } from '../../../src/agent/telemetry/otlp.ts';
 import { MigrationSpans } from '../../../src/agent/telemetry/spans.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
 import { FakeNode } from '../fake-node.ts';
@@ -35,7 +35,7 @@ test('spans are buffered up to a limit while the collector is unavailable, and d
     return new Response('{}', { status: statuses.shift() ?? 500 });
   });
   const node = new FakeNode();
-  const traces = new TraceExport(node, 'http://collector.invalid');
+  const traces = new TraceExporter(node, 'http://collector.invalid');
   for (let id = 1; id <= 2100; id += 1) {
     node.events$.next({
       type: 'migration',

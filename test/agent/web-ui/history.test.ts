@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { History } from '../../../src/agent/web-ui/history.ts';
+import { TrafficHistory } from '../../../src/agent/web-ui/history.ts';
 import { FakeNode } from '../fake-node.ts';
 
 test('the history keeps only the last hour of samples, in columns of equal length', () => {
   const node = new FakeNode();
-  const history = new History(node);
+  const history = new TrafficHistory(node);
   for (let turn = 0; turn < 800; turn += 1) {
     node.peerList = node.peerList.map((peer) => ({ ...peer, wireBytesSent: turn * 1000 }));
     history.sample();

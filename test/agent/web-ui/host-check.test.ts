@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isOwnHost } from '../../../src/agent/web-ui/host-check.ts';
+import { isAllowedHostHeader } from '../../../src/agent/web-ui/host-check.ts';
 
 test("the Host header check accepts the agent's address, localhost and its configured names, with any port", () => {
   const names = ['Host-A.example', 'a'];
@@ -14,7 +14,7 @@ test("the Host header check accepts the agent's address, localhost and its confi
     ['host-a.EXAMPLE.:80', '10.0.0.1'],
     ['a', '10.0.0.1'],
   ] as const) {
-    assert.equal(isOwnHost(header, address, names), true, header);
+    assert.equal(isAllowedHostHeader(header, address, names), true, header);
   }
 });
 
@@ -23,8 +23,8 @@ test('the Host header check refuses foreign names, other addresses, and malforme
     ...['evil.example', 'localhost.evil.example', 'a.evil.example', '10.0.0.2', '0.0.0.0'],
     ...['', ' ', ':7003', '[]', 'a@10.0.0.1', 'localhost:7003:1', 'http://localhost'],
   ]) {
-    assert.equal(isOwnHost(header, '10.0.0.1', ['a']), false, header);
+    assert.equal(isAllowedHostHeader(header, '10.0.0.1', ['a']), false, header);
   }
-  assert.equal(isOwnHost(undefined, '10.0.0.1', []), false);
-  assert.equal(isOwnHost('', undefined, ['']), false);
+  assert.equal(isAllowedHostHeader(undefined, '10.0.0.1', []), false);
+  assert.equal(isAllowedHostHeader('', undefined, ['']), false);
 });

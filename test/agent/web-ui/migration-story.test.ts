@@ -1,7 +1,7 @@
 /** How the web UI describes a migration across successive status samples. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MigrationStoryBuilder } from '../../../src/agent/web-ui/migration-story.ts';
+import { MigrationSummarizer } from '../../../src/agent/web-ui/migration-story.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
 import { RECEIPT, STATUS } from '../samples.ts';
 
@@ -18,19 +18,19 @@ const running: MigrationStatus = {
 };
 
 test('a converging migration shows an ETA range around remaining bytes divided by the net transfer rate', () => {
-  const { sentence, endsInMs } = new MigrationStoryBuilder().tell(running, 0);
+  const { sentence, endsInMs } = new MigrationSummarizer().tell(running, 0);
   assert.ok(endsInMs !== null && endsInMs.low < 10_000 && endsInMs.high > 10_000);
   assert.equal(sentence, 'Ends in 6 to 20 s.');
 });
 
 test('a VM that dirties memory almost as fast as the link sends it is shown as not converging, with both rates', () => {
-  const told = new MigrationStoryBuilder().tell({ ...running, dirtyBytesPerSec: 95 * MIB }, 0);
+  const told = new MigrationSummarizer().tell({ ...running, dirtyBytesPerSec: 95 * MIB }, 0);
   assert.match(told.sentence, /^Does not converge: the guest writes 95.0 MiB\/s.* 100 MiB\/s/);
   assert.equal(told.endsInMs, null);
 });
 
 test('a stalled migration shows how long it has made no progress, until more bytes are acknowledged', () => {
-  const teller = new MigrationStoryBuilder();
+  const teller = new MigrationSummarizer();
   teller.tell(running, 0);
   assert.match(teller.tell(running, 9_000).sentence, /^Ends in/);
   assert.equal(teller.tell(running, 12_000).sentence, 'No progress for 12 s: sending');
@@ -39,7 +39,7 @@ test('a stalled migration shows how long it has made no progress, until more byt
 });
 
 test('the progress bar never moves backwards when the VM dirties more memory', () => {
-  const teller = new MigrationStoryBuilder();
+  const teller = new MigrationSummarizer();
   const shares = [900, 200, 700, 150, 999].map(
     (left) => teller.tell({ ...running, remainingBytes: left * MIB }, 0).share,
   );
@@ -49,17 +49,17 @@ test('the progress bar never moves backwards when the VM dirties more memory', (
 test('a finished migration shows its duration and downtime, or its error and hint', () => {
   const moved: MigrationStatus = { ...running, phase: 'completed', receipt: RECEIPT };
   assert.equal(
-    new MigrationStoryBuilder().tell(moved, 0).sentence,
+    new MigrationSummarizer().tell(moved, 0).sentence,
     'Migrated in 1.2 s with 42 ms of downtime.',
   );
   const error = { code: 'ERR_DWCP_NO_ROOM', message: 'host b is full', hint: 'Free some.' };
   const failed: MigrationStatus = { ...running, phase: 'failed', error };
-  assert.equal(new MigrationStoryBuilder().tell(failed, 0).sentence, 'host b is full. Free some.');
+  assert.equal(new MigrationSummarizer().tell(failed, 0).sentence, 'host b is full. Free some.');
 });
 
 test('the progress bar advances in the first round, and a destination without rates shows no stall warning', () => {
-  assert.equal(new MigrationStoryBuilder().tell({ ...running, round: 0 }, 0).share, 0.5);
+  assert.equal(new MigrationSummarizer().tell({ ...running, round: 0 }, 0).share, 0.5);
   const arriving = { ...running, side: 'destination', goodputBytesPerSec: 0 } as const;
-  const teller = new MigrationStoryBuilder();
+  const teller = new MigrationSummarizer();
   for (const nowMs of [0, 60_000]) assert.match(teller.tell(arriving, nowMs).sentence, /^Sending/);
 });

@@ -207,7 +207,7 @@ test('an event stream client beyond the limit of 32 gets 503 with the reason, un
 
 test('the compressed files of the web UI total less than 60 KB', () => {
   const files = readPageFiles();
-  const packed = [...files.values()].reduce((sum, file) => sum + file.packed.length, 0);
+  const packed = [...files.values()].reduce((sum, file) => sum + file.gzipped.length, 0);
   assert.ok(files.size === 14 && packed < 60_000, `${packed} bytes`);
 });
 

@@ -23,7 +23,7 @@ import type { DigestRun, Digests } from '../../../src/ports/memory.ts';
 import type { SourceImage } from '../../../src/ports/vmm/disk-host.ts';
 import type { CopiedDisk, ExistingContent } from '../../../src/ports/vmm/disk-parameters.ts';
 import { forEachDifference, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
-import { DISK_BYTES_MAX, pagesOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
+import { blockCountOf, DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import { DIGEST_KEY, type Pair, pairUp } from '../../transports/bulk-pair.ts';
@@ -86,11 +86,13 @@ after(async () => {
 async function digestsOf(image: Pick<SourceImage, 'digests'>, disk: CopiedDisk): Promise<Digests> {
   const all: DigestRun[] = [];
   // A run counts its pages in 32 bits, so the very largest disk takes two reads.
-  for (let reads = 0; totalPageCount(all) < pagesOf(disk); reads += 1) {
+  for (let reads = 0; totalPageCount(all) < blockCountOf(disk); reads += 1) {
     assert.ok(reads < 2, 'holes take no reads of their own');
     const first = totalPageCount(all);
     all.push(
-      ...(await toPromise<Digests>((done) => image.digests(first, pagesOf(disk) - first, done))),
+      ...(await toPromise<Digests>((done) =>
+        image.digests(first, blockCountOf(disk) - first, done),
+      )),
     );
   }
   assert.ok(all.reduce((sum, { bytes }) => sum + bytes.length, 0) < PAGE, 'a hole is one digest');
@@ -172,7 +174,7 @@ it('a digest read ends after 32 MiB of data, however sparse the data is', async 
   const file = makeRaw(join(directory, 'spread'), offsets, MIB);
   const disk = copiedDisk({ file, sizeBytes: RAW_BYTES });
   const image = vm.host.openSourceImage(disk, DIGEST_KEY);
-  const first = await toPromise<Digests>((done) => image.digests(0, pagesOf(disk), done));
+  const first = await toPromise<Digests>((done) => image.digests(0, blockCountOf(disk), done));
   await toPromise((done) => image.close(done));
   assert.equal(totalPageCount(first) * PAGE, 31 * 2 ** 38 + MIB);
 });

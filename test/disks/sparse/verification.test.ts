@@ -8,7 +8,7 @@ import { DIGEST_BLOCK_PAGES } from '../../../src/protocols/migration/types.ts';
 import {
   checkDiskSizesForPeer,
   DISK_BYTES_MAX,
-  LARGE_DISKS,
+  LARGE_DISKS_FEATURE,
 } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { MigrationWorld } from '../../protocols/migration-world/migration-world.ts';
 
@@ -90,7 +90,7 @@ test('an older destination receives digest blocks with a single run of limited l
 test('a disk above 8 TiB is refused for an older destination, with an error that states the limit', () => {
   const [fitting, large] = [[diskOf(2 ** 43)], [diskOf(2 ** 43 + 512)]];
   checkDiskSizesForPeer('b', [], fitting);
-  checkDiskSizesForPeer('b', [LARGE_DISKS], large);
+  checkDiskSizesForPeer('b', [LARGE_DISKS_FEATURE], large);
   assert.throws(
     () => checkDiskSizesForPeer('b', [], large),
     /above 8(\.0+)? TiB, the limit of the older release on b/,

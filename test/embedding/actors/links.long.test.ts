@@ -5,7 +5,7 @@ import type { AgentOptions } from '../../../sim/agents/agent-options.ts';
 import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
 import type { ActorDefinition, DwcpNode } from '../../../src/api.ts';
-import { OpenCalls } from '../../../src/util/open-calls.ts';
+import { PendingCalls } from '../../../src/util/open-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';
 
 const SECOND_US = 1_000_000;
@@ -41,7 +41,7 @@ class Sinks {
         onStarted: ({ name }) => {
           const dependencies = {
             node: { id: name } as DwcpNode,
-            calls: new OpenCalls(),
+            calls: new PendingCalls(),
             onException: assert.fail,
           };
           this.#handles.set(name, (actors.get(name) as EmbedderActors).start(dependencies));

@@ -8,7 +8,7 @@ import type { Protocol } from '../../../src/actors/protocols.ts';
 import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
-import { OpenCalls } from '../../../src/util/open-calls.ts';
+import { PendingCalls } from '../../../src/util/open-calls.ts';
 
 export interface OneHost {
   readonly actor: DwcpNode['actor'];
@@ -26,7 +26,7 @@ export function startHost(
     clock: systemClock(),
     onCrash: ({ error }) => assert.ifError(error),
   });
-  const calls = new OpenCalls();
+  const calls = new PendingCalls();
   context.after(() => {
     calls.close(new Error('the test is over') as DwcpError);
     host.shutdown(() => {});

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { EXIT_PERMANENT } from '../../../src/agent/lifecycle/exit-status.ts';
+import { EXIT_PERMANENT_FAILURE } from '../../../src/agent/lifecycle/exit-status.ts';
 import { until } from '../../util/until.ts';
 import { type Host, setUpHost } from './host.ts';
 
@@ -67,7 +67,7 @@ for (const [name, program] of Object.entries({ 'a program': PROGRAM, 'dwcp agent
 test('a program with a bad configuration tells systemd not to start it again', async (t) => {
   const host = await setUpHost(t);
   const { systemd, service } = await underSystemd(host, PROGRAM, `${host.config}.gone`);
-  assert.equal(await service.status, EXIT_PERMANENT);
+  assert.equal(await service.status, EXIT_PERMANENT_FAILURE);
   await systemd.prints(/^STATUS=cannot read .*ENOENT/m);
 });
 

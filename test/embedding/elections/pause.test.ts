@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { test } from 'node:test';
-import { termOf } from '../../../src/actors/embedder/elections/term.ts';
+import { createTerm } from '../../../src/actors/embedder/elections/term.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 
 test("after a process pause, the clock's onResume callback runs before an overdue timer", async () => {
@@ -23,7 +23,8 @@ test('reading the signal of an expired lease term shows it as aborted at once', 
   const overdue = (): AbortSignal => {
     const controller = new AbortController();
     const lease = { name: 'job', token: 1, cluster: '' };
-    return termOf(lease, controller.signal, () => controller.abort(new Error('expired'))).signal;
+    return createTerm(lease, controller.signal, () => controller.abort(new Error('expired')))
+      .signal;
   };
   assert.equal(overdue().aborted, true);
   assert.equal(overdue().reason.message, 'expired');

@@ -8,7 +8,7 @@ import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { saveAuthority, saveNode } from '../../../src/identity/files.ts';
-import { signList } from '../../../src/identity/revocation-signing.ts';
+import { signNextCrl } from '../../../src/identity/revocation-signing.ts';
 
 const PROGRAM = fileURLToPath(new URL('./host-program.js', import.meta.url));
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-globals-'));
@@ -18,7 +18,7 @@ before(async () => {
   const authority = await createAuthority();
   saveAuthority(directory, authority);
   // With a CRL, the node also loads the X.509 library.
-  const { crlFile } = await signList(directory, []);
+  const { crlFile } = await signNextCrl(directory, []);
   const identity = { ...saveNode(directory, await issueNode(authority, 'a')), crlFile };
   const args = [PROGRAM, join(directory, 'data'), JSON.stringify(identity)];
   changes = JSON.parse(

@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderStreams } from '../../../src/actors/embedder/streams/facade.ts';
-import { Succession } from '../../../src/actors/embedder/succession.ts';
+import { ActorRestartTracker } from '../../../src/actors/embedder/succession.ts';
 import type { DwcpNode, Streams } from '../../../src/api.ts';
-import { OpenCalls } from '../../../src/util/open-calls.ts';
+import { PendingCalls } from '../../../src/util/open-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';
 
 const STEP_US = 100_000;
@@ -16,7 +16,10 @@ test('in a large cluster, a stream opens a link on demand and keeps it open whil
   const hosts = [...'abcdefghijkl'];
   const others = hosts.slice(1);
   const facades = new Map(
-    hosts.map((id) => [id, new EmbedderStreams({ id, resumeGraceMs: 0 }, new Succession())]),
+    hosts.map((id) => [
+      id,
+      new EmbedderStreams({ id, resumeGraceMs: 0 }, new ActorRestartTracker()),
+    ]),
   );
   const group = new Group([...hosts], ['a'], others, {
     meshHostsMax: 3,
@@ -26,7 +29,7 @@ test('in a large cluster, a stream opens a link on demand and keeps it open whil
   const streamsOf = (host: string): Streams =>
     (facades.get(host) as EmbedderStreams).start({
       node: { id: host } as DwcpNode,
-      calls: new OpenCalls(),
+      calls: new PendingCalls(),
       onException: assert.fail,
     });
   const run = async (forUs: number): Promise<void> => {

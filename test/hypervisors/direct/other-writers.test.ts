@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { acceleratorOf } from '../../../src/hypervisors/vmm/accelerator.ts';
-import { otherWriter } from '../../../src/hypervisors/vmm/direct/other-writers.ts';
+import { findOtherRamWriter } from '../../../src/hypervisors/vmm/direct/other-writers.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { processes } from '../../../src/native.ts';
@@ -90,7 +90,7 @@ for (const [name, devices, expected] of DEVICES) {
     const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
     t.after(() => qmp.close());
     const files = sharedFiles(process.pid).map((file) => ({ ...file, id: 'ram' }));
-    assert.match((await otherWriter(qmp, process.pid, files)) ?? 'none', expected);
+    assert.match((await findOtherRamWriter(qmp, process.pid, files)) ?? 'none', expected);
     assert.equal(await acceleratorOf(qmp), 'tcg');
   });
 }
@@ -117,9 +117,9 @@ print(flush=True)
 sys.stdin.read()
 `;
 const AGENT = `
-import { otherWriter } from '${new URL('../../../src/hypervisors/vmm/direct/other-writers.js', import.meta.url)}';
+import { findOtherRamWriter } from '${new URL('../../../src/hypervisors/vmm/direct/other-writers.js', import.meta.url)}';
 const [pid, file] = JSON.parse(process.argv[1]);
-console.log(await otherWriter({ ask: async () => [] }, pid, [file]));`;
+console.log(await findOtherRamWriter({ ask: async () => [] }, pid, [file]));`;
 /** Debian's Node has no `process.setuid`. The capability lets it load a checkout in root's home. */
 const AS_NOBODY = [
   ...[`--reuid=${NOBODY}`, `--regid=${NOBODY}`, '--clear-groups'],
@@ -154,7 +154,10 @@ test('a process that maps the RAM file is found even if it has other shared mapp
   const { pid, files } = await startRamHolder(t, 3, 1);
   const qmp = { ask: async <T>(): Promise<T> => [] as T };
   for (const file of files) {
-    assert.match((await otherWriter(qmp, process.pid, [file])) ?? '', RegExp(`process ${pid} `));
+    assert.match(
+      (await findOtherRamWriter(qmp, process.pid, [file])) ?? '',
+      RegExp(`process ${pid} `),
+    );
   }
   assert.equal(files.length, 3);
 });

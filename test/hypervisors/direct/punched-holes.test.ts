@@ -27,7 +27,7 @@ async function start(t: TestContext, hasOwnTables: boolean, kind: PageKind = 'sm
   const holder = await startRamHolder(t, FILES, PAGES, kind);
   const ranges = holder.files.map((file) => ({ ...file, fd: openSync(file.path, 'r+') }));
   const region = joinRegions(ranges);
-  const tracker = trackExternalProcess({ pid: holder.pid, ranges, hasOwnTables });
+  const tracker = trackExternalProcess({ pid: holder.pid, ranges, usesKvm: hasOwnTables });
   for (const { fd } of ranges) closeSync(fd);
   t.after(() => {
     tracker.close();

@@ -36,7 +36,7 @@ export function openFeeder(
   const feeder = new QemuFeeder(
     {
       incoming: incoming as unknown as IncomingOptions,
-      qemuPath: qemu.path,
+      qemuSocketPath: qemu.path,
       onEvent: (event) => event.type === 'failed' && events.push(event.error.message),
       onLost: () => events.push('lost'),
     },

@@ -9,7 +9,7 @@ import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
 import { createPageSet, createRegion, digestPages, socketPair } from '../../../src/native.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
-import { listDigests } from '../../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../src/protocols/vmm/transfer-ids.ts';
 import { dedicatedSocket } from '../../../src/transports/dedicated-socket.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
@@ -91,7 +91,7 @@ async function onePage(t: TestContext) {
     await until(() => qemu.loader.bytes.includes(DEVICES), 'QEMU has the devices');
     return [
       qemu.loader.ram().get('ram'),
-      Buffer.from(listDigests(feeder.fedDigests()?.(0, 1) ?? [])),
+      Buffer.from(expandDigests(feeder.fedDigests()?.(0, 1) ?? [])),
     ];
   };
   return { signals, send, endAt, loaded };
@@ -158,7 +158,7 @@ async function passWhole(t: TestContext, stream: Buffer) {
   await until(() => qemu.loader.bytes.length >= stream.length, 'it has arrived');
   assert.ok(qemu.loader.bytes.equals(stream));
   const fed = feeder.fedDigests()?.(0, 1);
-  return fed && Buffer.from(listDigests(fed));
+  return fed && Buffer.from(expandDigests(fed));
 }
 
 test('a migration stream that is forwarded unchanged is still digested, with the RAM block identified by its size', async (t) => {
@@ -219,8 +219,8 @@ test('on a dedicated connection, the last version of each page is written to RAM
   );
   assert.ok(loader.bytes.equals(streamOf(BLOCKS, [rom])));
   const digests = Buffer.from(digestPages(ram, 0, PAGES, DIGEST_KEY));
-  assert.deepEqual(Buffer.from(listDigests(feeder.fedDigests()?.(0, PAGES) ?? [])), digests);
-  assert.equal(feeder.isRepeatable, false);
+  assert.deepEqual(Buffer.from(expandDigests(feeder.fedDigests()?.(0, PAGES) ?? [])), digests);
+  assert.equal(feeder.canFeedReplacement, false);
 });
 
 test('on a dedicated connection, a page outside the RAM fails the stream before QEMU gets the device state', async (t) => {

@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { digestPages } from '../../../src/native.ts';
-import { listDigests } from '../../../src/protocols/migration/digest-runs.ts';
+import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_KEY } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';
 import { openPipeline } from './ends.ts';
@@ -78,7 +78,7 @@ for (const encodes of [false, true]) {
     assertSameRam(qemu.loader, wanted);
     assert.ok(qemu.loader.bytes.length < 16 * PAGE_BYTES, 'QEMU loaded no page of the nodes');
     assert.deepEqual(
-      Buffer.from(listDigests(feeder.fedDigests()?.(0, 2 * pages) ?? [])),
+      Buffer.from(expandDigests(feeder.fedDigests()?.(0, 2 * pages) ?? [])),
       digestsOf(wanted, ramBlocks),
     );
   });
@@ -153,6 +153,6 @@ test('a destination QEMU that dies after receiving pages cannot be replaced mid-
   await until(() => events.includes('lost'), 'its death is noticed');
   await send(1);
   assert.equal(first.loader.ram().get('ram')?.[PAGE_BYTES], 0, 'its process id may be reused');
-  assert.deepEqual([feeder.isRepeatable, feeder.hasBegun], [true, true]);
+  assert.deepEqual([feeder.canFeedReplacement, feeder.hasBegun], [true, true]);
   assert.throws(() => feeder.replace(second.path), { code: 'ERR_DWCP_GUEST_FAILED' });
 });

@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { textOf } from '../../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
 import { namespacesLeft, processesWith } from '../../lab/host-state.ts';
 import { until } from '../../util/until.ts';
 
@@ -40,7 +40,7 @@ async function startDemo(sizeBytes: number): Promise<InternetDemo> {
     if (line.startsWith('VM "demo" is running on a')) break;
   }
   demo.stderr.resume();
-  const inside = processesWith('--inside').map((pid) => textOf(`/proc/${pid}/cmdline`));
+  const inside = processesWith('--inside').map((pid) => readTextOrEmpty(`/proc/${pid}/cmdline`));
   const own = inside.find((line) => line.includes(`\0${sizeBytes}\0`));
   const guardian = Number(/dwcp-lab-(\d+)-b/.exec(own ?? '')?.[1]);
   assert.equal(namespacesLeft(guardian).length, 2, 'it runs on two hosts');

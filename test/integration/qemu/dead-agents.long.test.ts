@@ -4,7 +4,7 @@ import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
-import { filledBytes, sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
+import { allocatedSharedRamBytes, sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { makeQcow2 } from '../../disks/images.ts';
 import { ready } from '../../util/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';
@@ -145,7 +145,10 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
   const [arrived] = await b.guests();
   if (dataPath === 'direct') {
     assert.deepEqual(ramOf(arrived?.pid), ram, 'the RAM was kept');
-    assert.ok(filledBytes(arrived?.pid ?? 0) < 48 * 2 ** 20, 'its holes are holes still');
+    assert.ok(
+      allocatedSharedRamBytes(arrived?.pid ?? 0) < 48 * 2 ** 20,
+      'its holes are holes still',
+    );
   }
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);

@@ -3,7 +3,7 @@ import { rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
-import { descriptorLinks, textOf } from '../../../src/hypervisors/vmm/find-process.ts';
+import { descriptorLinks, readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';
@@ -79,7 +79,9 @@ async function killDestinations(cluster: DemoCluster, count: number): Promise<re
  * state.
  */
 function isConnected(pid: number): boolean {
-  const connections = [...textOf(`/proc/${pid}/net/unix`).matchAll(/ 03 +(\d+) \S+\/in$/gm)];
+  const connections = [
+    ...readTextOrEmpty(`/proc/${pid}/net/unix`).matchAll(/ 03 +(\d+) \S+\/in$/gm),
+  ];
   return connections.some(([, inode]) => descriptorLinks(pid).includes(`socket:[${inode}]`));
 }
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { linkOf } from '../../../src/hypervisors/vmm/find-process.ts';
+import { linkTargetOf } from '../../../src/hypervisors/vmm/find-process.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
@@ -18,7 +18,7 @@ const PREALLOCATED = `set -- "\${@/share=on/share=on,prealloc=on}"`;
 
 function ramOf(pid: number): readonly string[] {
   const paths = readdirSync(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`);
-  return paths.filter((path) => linkOf(path).includes('dwcp-guest-ram'));
+  return paths.filter((path) => linkTargetOf(path).includes('dwcp-guest-ram'));
 }
 
 test('pages are sent before the destination QEMU has started, and its later refusal leaves the VM running at the source', async (t) => {

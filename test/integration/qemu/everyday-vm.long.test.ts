@@ -7,8 +7,12 @@ import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { linkOf, processesWith, textOf } from '../../../src/hypervisors/vmm/find-process.ts';
-import { idsOf } from '../../../src/hypervisors/vmm/host/account.ts';
+import {
+  linkTargetOf,
+  pidsWithArgument,
+  readTextOrEmpty,
+} from '../../../src/hypervisors/vmm/find-process.ts';
+import { effectiveIdsOf } from '../../../src/hypervisors/vmm/host/account.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
 import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
@@ -32,7 +36,8 @@ const cluster = await startSeparateCluster({}, ({ shared }) => ({
 }));
 after(() => cluster.stop());
 const agent = (host: string) => clientOf(cluster, host);
-const screenOf = (vm: string) => () => textOf(join(cluster.shared, `${vm}.log`)).slice(-2000);
+const screenOf = (vm: string) => () =>
+  readTextOrEmpty(join(cluster.shared, `${vm}.log`)).slice(-2000);
 
 /** Creates the VM's files in `here`, which its hosts see as `there`, and starts it on host a. */
 async function start(vm: string, number: number, here: string, there: string): Promise<string> {
@@ -84,10 +89,12 @@ async function runsOn(host: string, vm: string): Promise<void> {
   const listed = async () => (await agent(host).guests()).find(({ name }) => name === vm);
   const { pid, consoles } = await until(listed, `${vm} is listed on ${host}`);
   assert.deepEqual(consoles, [`vnc://${cluster.host(host).address}:5901`]);
-  const networkOf = (each: number) => linkOf(`/proc/${each}/ns/net`);
-  const swtpms = processesWith('--tpmstate').filter((each) => networkOf(each) === networkOf(pid));
+  const networkOf = (each: number) => linkTargetOf(`/proc/${each}/ns/net`);
+  const swtpms = pidsWithArgument('--tpmstate').filter(
+    (each) => networkOf(each) === networkOf(pid),
+  );
   assert.deepEqual(
-    [pid, ...swtpms].map((each) => idsOf(each)?.uid),
+    [pid, ...swtpms].map((each) => effectiveIdsOf(each)?.uid),
     [NOBODY, NOBODY],
   );
 }

@@ -5,8 +5,8 @@ import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
-import { textOf } from '../../../src/hypervisors/vmm/find-process.ts';
-import { idsOf } from '../../../src/hypervisors/vmm/host/account.ts';
+import { readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
+import { effectiveIdsOf } from '../../../src/hypervisors/vmm/host/account.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
@@ -53,7 +53,9 @@ function makeDisk(path: string, uid: number): void {
 /** Waits for further ticks, and checks that the log still has every one since the boot. */
 async function logsOn(log: string): Promise<void> {
   const ticks = (): number[] =>
-    [...textOf(log).matchAll(/tick (\w{8})/g)].map(([, hex = '']) => Number.parseInt(hex, 16));
+    [...readTextOrEmpty(log).matchAll(/tick (\w{8})/g)].map(([, hex = '']) =>
+      Number.parseInt(hex, 16),
+    );
   const known = ticks().length;
   await until(() => ticks().length > known + 2, 'the guest logs');
   const all = ticks();
@@ -86,9 +88,9 @@ test('a QEMU started as an unprivileged user keeps that user, its groups and its
   await adopt('user', [...SMALL, '-m', '64M', '-bios', bios, ...own], asUser);
   const arrived = async (host: string): Promise<void> => {
     const pid = await pidOf(host, 'user');
-    assert.deepEqual(idsOf(pid), { uid: NOBODY, gid: NOBODY, groups: [4, 54_321] });
-    assert.match(textOf(`/proc/${pid}/status`), /^CapPrm:\s+0+$.*^Seccomp:\s+2$/ms);
-    assert.match(textOf(`/proc/${pid}/cmdline`), /spawn=deny,resourcecontrol=deny/);
+    assert.deepEqual(effectiveIdsOf(pid), { uid: NOBODY, gid: NOBODY, groups: [4, 54_321] });
+    assert.match(readTextOrEmpty(`/proc/${pid}/status`), /^CapPrm:\s+0+$.*^Seccomp:\s+2$/ms);
+    assert.match(readTextOrEmpty(`/proc/${pid}/cmdline`), /spawn=deny,resourcecontrol=deny/);
     const asNobody = ['setpriv', `--reuid=${NOBODY}`, 'test', '-w', monitor];
     const isReachable = () =>
       cluster
@@ -143,7 +145,10 @@ test('a QEMU in a chroot migrates with its local disk there and back, with an ag
   await until(async () => (await on('b').guests())[0]?.state === 'running', 'b manages it again');
   assert.equal((await migrate('b', 'jailed', { to: 'a', disks: 'auto' })).verified, true);
   const pid = await pidOf('a', 'jailed');
-  assert.deepEqual([idsOf(pid)?.uid, fs.readlinkSync(`/proc/${pid}/root`)], [NOBODY, jail]);
+  assert.deepEqual(
+    [effectiveIdsOf(pid)?.uid, fs.readlinkSync(`/proc/${pid}/root`)],
+    [NOBODY, jail],
+  );
   await on('a').stopVm('jailed', true);
 });
 
@@ -180,9 +185,9 @@ test('a defined VM starts and migrates as its user, and is refused if the user i
   fs.chownSync(disk, 0, 0);
   await on('a').startVm('defined', 'b');
   await settled(cluster);
-  assert.equal(idsOf(await pidOf('b', 'defined'))?.uid, NOBODY);
+  assert.equal(effectiveIdsOf(await pidOf('b', 'defined'))?.uid, NOBODY);
   await migrate('b', 'defined', { to: 'c' });
-  assert.equal(idsOf(await pidOf('c', 'defined'))?.uid, NOBODY);
+  assert.equal(effectiveIdsOf(await pidOf('c', 'defined'))?.uid, NOBODY);
   await on('c').stopVm('defined', true);
 });
 
@@ -210,6 +215,6 @@ test('a migration recreates directories, the pid file and -readconfig devices, a
   await migrate('b', 'web', { to: 'a' });
   await logsOn(log);
   const pid = await pidOf('a', 'web');
-  await until(() => textOf(a.file('web/pid')) === `${pid}\n`, 'the pid file is replaced');
-  assert.match(textOf(`/proc/${pid}/cmdline`), /id=rng,driver=virtio-rng-pci/);
+  await until(() => readTextOrEmpty(a.file('web/pid')) === `${pid}\n`, 'the pid file is replaced');
+  assert.match(readTextOrEmpty(`/proc/${pid}/cmdline`), /id=rng,driver=virtio-rng-pci/);
 });

@@ -12,7 +12,7 @@ import { isAlive } from '../../../src/hypervisors/process-control.ts';
 import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
-import { linuxMachine } from '../../../src/lab/linux-guest.ts';
+import { prepareLinuxVm } from '../../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
@@ -30,7 +30,7 @@ const directory = mkdtempSync(join(tmpdir(), 'dwcp-reader-'));
 after(() => rmSync(directory, { recursive: true, force: true }));
 
 async function reader() {
-  const { qemu, args } = await linuxMachine('reader', MEMORY_BYTES, '');
+  const { qemu, args } = await prepareLinuxVm('reader', MEMORY_BYTES, '');
   return {
     qemu,
     args: args.map((arg, at) => (args[at - 1] === '-accel' ? (ACCEL ?? arg) : arg)),

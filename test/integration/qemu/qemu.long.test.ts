@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { filledBytes } from '../../../src/hypervisors/vmm/memory.ts';
+import { allocatedSharedRamBytes } from '../../../src/hypervisors/vmm/memory.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import {
   COUNTER,
@@ -61,7 +61,7 @@ test('RAM that the guest never touched is not allocated at the destination, but 
     const receipt = await hosts.a.migrate('vm', { to: 'b' }, () => {});
     assert.deepEqual([receipt.comparedPages, receipt.differentPages], [16 * PAGES, 0]);
     assert.ok(receipt.zeroPages > 15 * PAGES, `${receipt.zeroPages} pages of zeros`);
-    const filled = filledBytes((await hosts.b.guests())[0]?.pid ?? 0);
+    const filled = allocatedSharedRamBytes((await hosts.b.guests())[0]?.pid ?? 0);
     assert.ok(filled >= 2 ** 20 && filled < 2 ** 25, `${filled} bytes are filled`);
     await countsOn(hosts.watch, 10);
   }));

@@ -8,9 +8,9 @@ import { mkdtempSync, renameSync, rmSync, statfsSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { hugePages } from '../../../src/hypervisors/host-memory.ts';
-import { filledBytes, sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
-import { HUGETLBFS } from '../../../src/hypervisors/vmm/ram-arguments.ts';
+import { readHugePagePools } from '../../../src/hypervisors/host-memory.ts';
+import { allocatedSharedRamBytes, sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
+import { HUGETLBFS_MAGIC } from '../../../src/hypervisors/vmm/ram-arguments.ts';
 import { until } from '../../util/until.ts';
 import {
   countsOn,
@@ -25,7 +25,7 @@ import {
 
 const MIB = 2 ** 20;
 const needsRoot = process.getuid?.() === 0 ? false : 'mounting a small tmpfs needs root';
-const hasPool = hugePages('/').some(
+const hasPool = readHugePagePools('/').some(
   ({ pageBytes, freeBytes }) => pageBytes === 2 * MIB && freeBytes >= 128 * MIB,
 );
 
@@ -68,7 +68,7 @@ test('a VM with two NUMA nodes takes the direct path, and both nodes are preallo
     await start(hosts, [...machine, ...nodes, ...LOUD.slice(LOUD.indexOf('-display'))]);
     const migration = hosts.a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
     const pid = await arrives(hosts, migration);
-    assert.deepEqual([sharedFiles(pid).length, filledBytes(pid)], [2, 64 * MIB]);
+    assert.deepEqual([sharedFiles(pid).length, allocatedSharedRamBytes(pid)], [2, 64 * MIB]);
   }));
 
 test("preallocating one NUMA node at the destination leaves the other node's RAM sparse", () =>
@@ -81,14 +81,14 @@ test("preallocating one NUMA node at the destination leaves the other node's RAM
     await a.startGuest('qemu', 'vm', { args: [...machine, ...nodes, '-display', 'none'] });
     const { memory, verified } = await a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
     assert.deepEqual([memory, verified], ['direct', true]);
-    const filled = filledBytes((await b.guests())[0]?.pid ?? 0);
+    const filled = allocatedSharedRamBytes((await b.guests())[0]?.pid ?? 0);
     assert.ok(filled >= 24 * MIB && filled < 48 * MIB, `${filled} bytes of 64 MiB are allocated`);
   }));
 
 test("strict verification does not allocate the holes in a VM's sparse RAM", () =>
   withHosts(async (hosts) => {
     await start(hosts, LOUD);
-    const filled = filledBytes(await arrives(hosts));
+    const filled = allocatedSharedRamBytes(await arrives(hosts));
     assert.ok(filled >= 16 * MIB && filled < 32 * MIB, `${filled} bytes of 64 MiB are allocated`);
   }));
 
@@ -99,7 +99,7 @@ test(
     withHosts(async (hosts) => {
       await start(hosts, backedBy('memory-backend-memfd,hugetlb=on,hugetlbsize=2M'));
       const types = sharedFiles(await arrives(hosts)).map(({ path }) => statfsSync(path).type);
-      assert.deepEqual(types, [HUGETLBFS]);
+      assert.deepEqual(types, [HUGETLBFS_MAGIC]);
     }),
 );
 

@@ -10,7 +10,12 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { allPids, commandLine, linkOf, textOf } from '../../../src/hypervisors/vmm/find-process.ts';
+import {
+  allPids,
+  commandLine,
+  linkTargetOf,
+  readTextOrEmpty,
+} from '../../../src/hypervisors/vmm/find-process.ts';
 import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
@@ -37,9 +42,11 @@ function machine(vm: string, socket: string): readonly string[] {
 }
 
 function swtpmsOn(host: string): readonly number[] {
-  const network = linkOf(`/proc/${cluster.host(host).pid}/ns/net`);
+  const network = linkTargetOf(`/proc/${cluster.host(host).pid}/ns/net`);
   return allPids().filter(
-    (pid) => textOf(`/proc/${pid}/comm`) === 'swtpm\n' && linkOf(`/proc/${pid}/ns/net`) === network,
+    (pid) =>
+      readTextOrEmpty(`/proc/${pid}/comm`) === 'swtpm\n' &&
+      linkTargetOf(`/proc/${pid}/ns/net`) === network,
   );
 }
 

@@ -9,7 +9,7 @@ import { mkdirSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { checkout } from '../../../src/system/checkout.ts';
+import { checkout } from '../../../src/util/checkout.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { type Machine, runInGuest } from './guest.ts';
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
-import { checkout } from '../../../src/system/checkout.ts';
+import { checkout } from '../../../src/util/checkout.ts';
 
 test('the demo migrates a domain by the direct path, and virsh shows it only where it runs', async () => {
   const args = [join(checkout, 'bin/dwcp.js'), 'demo', '--guest', 'libvirt', '--json'];

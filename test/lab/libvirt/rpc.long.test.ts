@@ -25,7 +25,7 @@ test('the RPC client controls a real domain, and a migration job lasts as long a
     const connect = () => ask<LibvirtConnection>(libvirtDaemon(host.file(SOCKET)).connect);
     const [libvirt, migrating] = [await connect(), await connect()];
     const events: number[] = [];
-    await ask((done) => libvirt.watch(({ event }) => events.push(event), done));
+    await ask((done) => libvirt.watchLifecycle(({ event }) => events.push(event), done));
     assert.ok((await ask(libvirt.version)) >= 9_000_000);
     assert.equal(await ask((done) => libvirt.lookup('other', done)), null);
     const vm = { name: 'vm1', uuid: await host.virsh('domuuid', 'vm1') };
@@ -47,7 +47,7 @@ test('the RPC client controls a real domain, and a migration job lasts as long a
     const hasJob = () => ask<boolean>((done) => libvirt.hasJob(vm, done));
     const keeper = await ask<ProcessId>((done) => migrating.startKeeper('test', done));
     await ask((done) =>
-      migrating.begin(vm, MIGRATE_FLAGS.live | MIGRATE_FLAGS.changeProtection, done),
+      migrating.beginMigration(vm, MIGRATE_FLAGS.live | MIGRATE_FLAGS.changeProtection, done),
     );
     migrating.close();
     await lab.countsOn('a', 'vm1');

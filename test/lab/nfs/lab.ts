@@ -1,6 +1,6 @@
 /** Runs a command on an emulated host whose kernel has NFS. $LAB_NFS_TOOLS has the server's programs. */
 import { execFileSync } from 'node:child_process';
-import { checkout } from '../../../src/system/checkout.ts';
+import { checkout } from '../../../src/util/checkout.ts';
 import { labCommand, ONE_PROCESSOR } from '../emulated/command.ts';
 
 const FETCH = `import { fetched } from './scripts/debian-packages.mjs';

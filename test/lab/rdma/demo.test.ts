@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
-import { checkout } from '../../../src/system/checkout.ts';
+import { checkout } from '../../../src/util/checkout.ts';
 
 const LAB = join(checkout, 'dist/test/lab/rdma/lab.js');
 const LIMIT_SEC = 570;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
-import { textOf } from '../../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
 import { askTpm, hexOf, TPM2 } from '../../integration/qemu/tpm-driver.ts';
 import type { Feature, Vm } from './feature.ts';
 
@@ -15,7 +15,7 @@ const unprivileged: Feature = {
   needsRealRoot: true,
   equip: () => ({ args: ['-run-with', 'user=nobody', '-sandbox', 'on,obsolete=deny'] }),
   check: ({ pid }) => {
-    const status = textOf(`/proc/${pid}/status`);
+    const status = readTextOrEmpty(`/proc/${pid}/status`);
     assert.match(status, /^Uid:(\s+65534){4}$/m);
     assert.match(status, /^Gid:(\s+65534){4}$/m);
     assert.match(status, /^Seccomp:\s+2$/m);

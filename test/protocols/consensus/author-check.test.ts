@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulatedVoterKey } from '../../../sim/pbft/dependencies.ts';
 import type { EraProposal, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
-import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 
@@ -26,7 +26,7 @@ class Log {
     this.machine = new OwnershipMachine(BOOTSTRAP);
     this.machine.restore(state);
     const answer = decodeAnswer(
-      new AuthorCheck(this.machine).execute(encodeCommand(command), author),
+      new AuthorCheckingApplication(this.machine).execute(encodeCommand(command), author),
     );
     return answer?.ok ? 'ok' : answer?.code;
   }

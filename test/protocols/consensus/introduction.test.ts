@@ -5,39 +5,43 @@ import {
   encodeIntroduction,
 } from '../../../src/actors/consensus/cluster-wire.ts';
 import {
-  areTwoClusters,
+  areDifferentClusters,
   type IntroducedHost,
-  type KnownStart,
+  type KnownAgentStart,
   updateIntroduction,
 } from '../../../src/protocols/consensus/introduction.ts';
 import {
+  decideStartVerdict,
   type ReplicaIdentity,
-  startVerdict,
 } from '../../../src/protocols/consensus/start-verdict.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 
 const [X, Y] = ['ab'.repeat(16), 'cd'.repeat(16)];
 
 /** A directory's name is its host's name followed by a digit. */
-function start(directory: string, more: Partial<KnownStart> = {}): KnownStart {
+function start(directory: string, more: Partial<KnownAgentStart> = {}): KnownAgentStart {
   const host = directory.charAt(0);
   return {
     host,
     number: 'abcd'.indexOf(host) + 1,
     era: 1,
     bootCount: 1,
-    nonce: nonceOf(directory, '1'),
+    nonce: buildStartNonce(directory, '1'),
     ...more,
   };
 }
 
-function on(directoryId: string, identity: string | null, ...starts: KnownStart[]): IntroducedHost {
+function on(
+  directoryId: string,
+  identity: string | null,
+  ...starts: KnownAgentStart[]
+): IntroducedHost {
   return { host: directoryId.charAt(0), directoryId, identity, starts };
 }
 
 function areTwo(a: IntroducedHost, b: IntroducedHost): boolean {
-  assert.equal(areTwoClusters(a, b), areTwoClusters(b, a));
-  return areTwoClusters(a, b);
+  assert.equal(areDifferentClusters(a, b), areDifferentClusters(b, a));
+  return areDifferentClusters(a, b);
 }
 
 describe('the check whether two hosts are in the same cluster', () => {
@@ -90,19 +94,25 @@ describe('the introduction that a host sends to its peers', () => {
 });
 
 describe('a starting voter', () => {
-  const history = [2, 3].map((bootCount) => ({ bootCount, nonce: nonceOf('a1', `${bootCount}`) }));
+  const history = [2, 3].map((bootCount) => ({
+    bootCount,
+    nonce: buildStartNonce('a1', `${bootCount}`),
+  }));
   const raft: ReplicaIdentity = { number: 1, era: 2, engine: 'raft', voters: ['a', 'b', 'c', 'd'] };
   const pbft: ReplicaIdentity = { ...raft, engine: 'pbft' };
   const verdict = (
     replicaIdentity: ReplicaIdentity,
     peers: string,
     directory: string,
-    more: Partial<KnownStart>,
+    more: Partial<KnownAgentStart>,
   ) => {
     const known = start(directory, { era: 2, ...more });
     const startReports = [...peers].map((peer) => ({ peer, start: known }));
-    return startVerdict({ directoryId: 'a1', bootCount: 3, history }, replicaIdentity, startReports)
-      .type;
+    return decideStartVerdict(
+      { directoryId: 'a1', bootCount: 3, history },
+      replicaIdentity,
+      startReports,
+    ).type;
   };
 
   it('votes if no peer knows an earlier start of it, or if the known start is in its own history', () => {
@@ -113,7 +123,10 @@ describe('a starting voter', () => {
   it('halts if a peer knows it with another data directory, or with a start missing from its history', () => {
     assert.equal(verdict(raft, 'b', 'a0', {}), 'halt');
     assert.equal(verdict(raft, 'b', 'a1', { bootCount: 4 }), 'halt');
-    assert.equal(verdict(raft, 'b', 'a1', { bootCount: 2, nonce: nonceOf('a1', 'other') }), 'halt');
+    assert.equal(
+      verdict(raft, 'b', 'a1', { bootCount: 2, nonce: buildStartNonce('a1', 'other') }),
+      'halt',
+    );
   });
 
   it('ignores records of an earlier host with its name, and abstains if a peer knows it from a later era', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Reputation, reasonToDistrust } from '../../../src/protocols/consensus/reputation.ts';
+import { Reputation, reasonToPreferPbft } from '../../../src/protocols/consensus/reputation.ts';
 
 const MINUTE_US = 60_000_000;
 
@@ -12,7 +12,7 @@ test("a host's suspicion score accumulates, leads to quarantine, decays, and nev
   assert.deepEqual(at(2), [[1, false]], 'one cause counts once');
   reputation.suspect('d', 'slow', 2_000_000);
   assert.deepEqual(at(2_000_000), [[2, true]]);
-  assert.equal(reasonToDistrust('a', 'all', reputation.list(2_000_000)), null);
+  assert.equal(reasonToPreferPbft('a', 'all', reputation.list(2_000_000)), null);
   assert.deepEqual(at(10 * MINUTE_US), [[1, false]]);
   assert.deepEqual(at(60 * MINUTE_US), []);
 });
@@ -23,6 +23,6 @@ test("proof of a host's misbehaviour never expires, and quarantines the host onl
     reputation.convict('d', 'two commits');
     const reputes = reputation.list(10_000 * MINUTE_US);
     assert.equal(reputes[0]?.isQuarantined, quarantineAt > 0);
-    assert.equal(reasonToDistrust('a', 'all', reputes), 'a has proof of two commits by d');
+    assert.equal(reasonToPreferPbft('a', 'all', reputes), 'a has proof of two commits by d');
   }
 });

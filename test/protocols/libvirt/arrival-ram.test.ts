@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { IncomingRamAllocator } from '../../../src/hypervisors/libvirt/direct/incoming.ts';
-import { isMerged } from '../../../src/hypervisors/libvirt/real/ram.ts';
+import { hasKsmMergedPages } from '../../../src/hypervisors/libvirt/real/ram.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { RamOffer } from '../../../src/ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
@@ -20,7 +20,7 @@ const tmpfs = (freeBytes: number | null) => ({ directory: { path: '/ram', freeBy
 const OFFER: RamOffer = {
   isEnabled: true,
   directUnderKvm: true,
-  canTrack: true,
+  canTrackWrites: true,
   freeMemoryBytes: 8 * GIB,
   ...tmpfs(GIB),
 };
@@ -32,14 +32,14 @@ function domain(body = ''): XmlElement {
 }
 
 function outcome(given: Case): string {
-  const { live, change, reason } = chooseArrivalRam({
-    live: domain(given.live),
+  const { liveDomain, sharedRamChange, reason } = chooseArrivalRam({
+    liveDomain: domain(given.live),
     definition: domain(given.definition),
     source: readRamParameters({ isMerged: false, ...given }),
     destination: { ...OFFER, ...given },
   });
-  assert.equal(usesBackingDirectory(live), reason === null);
-  return reason ?? change;
+  assert.equal(usesBackingDirectory(liveDomain), reason === null);
+  return reason ?? sharedRamChange;
 }
 
 const GAINED: Case = { live: SHARED, ramLayout: 'pc.ram' };
@@ -63,7 +63,7 @@ test('an incoming domain is given shared RAM by default, and each exception repo
     [{ live: '<devices><shmem/></devices>' }, /shmem/],
     [{ isMerged: true }, /KSM/],
     [{ isMerged: null }, /older release/],
-    [{ canTrack: false }, /Linux 6.7/],
+    [{ canTrackWrites: false }, /Linux 6.7/],
     [{ freeMemoryBytes: GIB - 1 }, /memory has/],
   ] as const) {
     assert.match(outcome(given), reason);
@@ -71,7 +71,7 @@ test('an incoming domain is given shared RAM by default, and each exception repo
 });
 
 test('shared RAM that was added to a domain is dropped if it would make the migration fail', () => {
-  assert.equal(outcome({ ...GAINED, canTrack: false, isMerged: null }), 'keeps');
+  assert.equal(outcome({ ...GAINED, canTrackWrites: false, isMerged: null }), 'keeps');
   for (const [given, reason] of NEITHER_GAINS_NOR_KEEPS)
     assert.match(outcome({ ...GAINED, ...given }), reason);
 });
@@ -97,7 +97,7 @@ test('the RAM of an incoming domain whose QEMU is starting counts against free s
       offer: () => ({ ...OFFER, ...tmpfs(2 * GIB - createdBytes) }),
     },
   });
-  const admitted = { live: domain(), definition: domain() };
+  const admitted = { liveDomain: domain(), definition: domain() };
   const described = (name: string): GuestDescription => ({
     kind: 'libvirt',
     name,
@@ -108,7 +108,7 @@ test('the RAM of an incoming domain whose QEMU is starting counts against free s
   });
   const starting = (name: string) =>
     arrivals.reserving(admitted, described(name), () => call(() => {}));
-  const next = (): string => arrivals.choose(admitted, described('next')).change;
+  const next = (): string => arrivals.choose(admitted, described('next')).sharedRamChange;
   const [one, two] = [starting('one'), starting('two')];
   one.next();
   two.next();
@@ -121,7 +121,7 @@ test('the RAM of an incoming domain whose QEMU is starting counts against free s
 
 test('the host-wide KSM count is used only if the kernel reports none for the process', () => {
   const merged = (files: Record<string, string>): boolean =>
-    isMerged(1, (path) => files[path.replace(/.*\//, '')] ?? '');
+    hasKsmMergedPages(1, (path) => files[path.replace(/.*\//, '')] ?? '');
   assert.equal(merged({}), false);
   assert.equal(merged({ pages_sharing: '9\n' }), true);
   assert.equal(merged({ pages_sharing: '9\n', ksm_merging_pages: '0\n' }), false);

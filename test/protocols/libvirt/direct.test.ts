@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  checkFreeSpace,
-  deviceObstacle,
+  checkTmpfsSpace,
+  memoryDeviceObstacle,
   obstacleToAddingSharedRam,
-  withDefinedRam,
+  withDefinitionsBacking,
   withSharedRam,
 } from '../../../src/protocols/libvirt/direct/backing.ts';
 import { DirectDomainSource } from '../../../src/protocols/libvirt/direct/source.ts';
@@ -77,13 +77,16 @@ test("adding shared RAM on a tmpfs or huge pages leaves a domain's other setting
   assert.deepEqual(withSharedRam(memfd, TMPFS), backed(`<locked/>${SHARED}`));
   assert.deepEqual(withSharedRam(backed('<hugepages/>'), DISK), backed(`<hugepages/>${SHARED}`));
   assert.throws(() => withSharedRam(domain(''), DISK), { hint: /dwcp doctor/ });
-  assert.throws(() => checkFreeSpace(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
+  assert.throws(() => checkTmpfsSpace(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
 });
 
 test('shared RAM that was added to a domain can be removed again', () => {
   for (const body of ['<locked/>', "<source type='memfd'/><access mode='shared'/>", SHARED]) {
     const definition = domain(`<memoryBacking>${body}</memoryBacking>`);
-    assert.deepEqual(withDefinedRam(withSharedRam(definition, TMPFS), definition), definition);
+    assert.deepEqual(
+      withDefinitionsBacking(withSharedRam(definition, TMPFS), definition),
+      definition,
+    );
   }
 });
 
@@ -92,7 +95,7 @@ test('shared RAM is offered only to a domain that would benefit from it', () => 
     domain(`<os><type machine='${machine}'/></os><cpu><numa><cell/></numa></cpu>`);
   const nvdimm = domain("<devices><memory model='dimm'/><memory model='nvdimm'/></devices>");
   assert.equal(obstacleToAddingSharedRam(numa('pc-q35-10.0')), null);
-  assert.match(deviceObstacle(nvdimm) ?? '', /nvdimm/);
+  assert.match(memoryDeviceObstacle(nvdimm) ?? '', /nvdimm/);
   for (const unfit of [numa('pc-i440fx-2.12'), nvdimm, domain('<devices><shmem/></devices>')]) {
     assert.throws(() => withSharedRam(unfit, TMPFS), { code: 'ERR_DWCP_UNSUPPORTED' });
   }

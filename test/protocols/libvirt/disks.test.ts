@@ -4,11 +4,11 @@ import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
 import type { DiskParameters } from '../../../src/ports/vmm/disk-parameters.ts';
 import {
   checkDisksBelongToDomain,
-  refuseCheckpoints,
+  checkNoCheckpointLost,
   refuseLeftBehind,
 } from '../../../src/protocols/libvirt/disks/checks.ts';
 import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
-import { withImages } from '../../../src/protocols/libvirt/disks/placement.ts';
+import { withPlacedImages } from '../../../src/protocols/libvirt/disks/placement.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/vmm/disks/outgoing.ts';
 import { succeeded } from '../../../src/util/errors.ts';
@@ -52,8 +52,8 @@ describe("a domain's disks", () => {
       chain: [],
       bitmaps: [{ name, dirtyBytes: 0, isRecording: true }],
     });
-    refuseCheckpoints(copying(), [node('dwcp-pass-0')]);
-    assert.throws(() => refuseCheckpoints(copying(), [node('monday')]), /checkpoint "monday"/);
+    checkNoCheckpointLost(copying(), [node('dwcp-pass-0')]);
+    assert.throws(() => checkNoCheckpointLost(copying(), [node('monday')]), /checkpoint "monday"/);
   });
 
   it('are the only files that a migration source may name', () => {
@@ -77,10 +77,13 @@ describe("a domain's disks", () => {
       limitBytes: null,
       backingFiles: [],
     };
-    const placed = withImages(vm, [image]);
+    const placed = withPlacedImages(vm, [image]);
     assert.deepEqual(diskFilesOf(placed), ['/dev/lv', '/i/vdb', '/i/base']);
     assert.equal(disksOf(placed)[0]?.element.attributes['type'], 'block');
-    assert.throws(() => withImages(vm, [{ ...image, limitBytes: 512 }]), /larger than the disk/);
+    assert.throws(
+      () => withPlacedImages(vm, [{ ...image, limitBytes: 512 }]),
+      /larger than the disk/,
+    );
   });
 
   it('get their last pass after libvirt has paused the VM, and before it is reported as copied', () => {

@@ -2,10 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
 import type { VmHistory } from '../../../src/ports/ownership/history.ts';
-import { localFiles, withPersistentTpmXml } from '../../../src/protocols/libvirt/definition.ts';
+import {
+  unsharedWritableFiles,
+  withPersistentTpmXml,
+} from '../../../src/protocols/libvirt/definition.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
-import { FindWriters } from '../../../src/protocols/vms/disk-writers.ts';
-import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
+import { FindLocalDiskWriters } from '../../../src/protocols/vms/disk-writers.ts';
+import { AdmitDomainStart } from '../../../src/protocols/vms/domains/admit.ts';
 import {
   AdoptDomain,
   GuardDomain,
@@ -13,7 +16,7 @@ import {
 } from '../../../src/protocols/vms/domains/adopt.ts';
 import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
 import { homeOf } from '../../../src/protocols/vms/domains/knowledge.ts';
-import { Reconcile } from '../../../src/protocols/vms/domains/reconcile.ts';
+import { ReconcileDomain } from '../../../src/protocols/vms/domains/reconcile.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { BEGIN, DONE, Scene, steps, surveyed } from '../vms/scene.ts';
@@ -58,8 +61,8 @@ function sceneOf(home: string, owner?: string): Scene {
   return scene;
 }
 
-function asked(scene: Scene, migrationId: string | null = null, name = 'd'): Admit {
-  return new Admit({ name, uuid, migrationId }, scene.known);
+function asked(scene: Scene, migrationId: string | null = null, name = 'd'): AdmitDomainStart {
+  return new AdmitDomainStart({ name, uuid, migrationId }, scene.known);
 }
 
 test('the libvirt hook refuses a start on a non-owner host, with a stale definition or of a renamed domain', () => {
@@ -161,11 +164,11 @@ test("releasing a domain restores libvirt's autostart setting, unless its restor
 
 test("libvirt's definitions are reconciled with the log only after the host has caught up with the log", () => {
   const fix = (scene: Scene, local: VmInput): string | undefined => {
-    const all = steps(new Reconcile('d', scene.known), BEGIN, local, DONE, local);
+    const all = steps(new ReconcileDomain('d', scene.known), BEGIN, local, DONE, local);
     assert.deepEqual(all.slice(0, 3), ['readDomain', 'catchUp', 'readDomain']);
     return all[3];
   };
-  assert.equal(steps(new Reconcile('d', sceneOf('a').known), BEGIN, read())[1], 'ok');
+  assert.equal(steps(new ReconcileDomain('d', sceneOf('a').known), BEGIN, read())[1], 'ok');
   assert.equal(fix(sceneOf('a'), read({ xml: xmlOf('') })), 'putDomain');
   assert.equal(fix(sceneOf('a'), read({ autostart: true })), 'putDomain');
   assert.equal(fix(sceneOf('a'), read({ xml: xmlOf(TPM) })), 'defineDomain');
@@ -201,7 +204,7 @@ test('a domain does not boot without its local files, or from the backing image 
 
 test('only files below a shared directory count as shared, and TPM state is made persistent', () => {
   const devices = disk('/nfs/a') + disk('/nfs2/b') + disk('/iso', '<readonly/>');
-  assert.deepEqual(localFiles({ ...SPEC, xml: xmlOf(devices) }), ['/nfs2/b']);
+  assert.deepEqual(unsharedWritableFiles({ ...SPEC, xml: xmlOf(devices) }), ['/nfs2/b']);
   assert.match(withPersistentTpmXml(xmlOf(TPM)), /persistent_state='yes'/);
   assert.equal(withPersistentTpmXml(xml), xml);
 });
@@ -209,7 +212,7 @@ test('only files below a shared directory count as shared, and TPM state is made
 test('a domain recreated with another UUID blocks booting the old definition until it is removed', () => {
   const scene = sceneOf('a');
   const follow = (local: VmInput): string | undefined => {
-    const core = new Reconcile('d', scene.known);
+    const core = new ReconcileDomain('d', scene.known);
     steps(core, BEGIN, local, DONE);
     const [put] = core.step(local);
     assert.ok(put?.type === 'putDomain');
@@ -223,13 +226,21 @@ test('a domain recreated with another UUID blocks booting the old definition unt
 test("a domain's saved memory is recorded in the log despite a conflicting earlier write", () => {
   const saved = read({ isSaved: true });
   const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'not saved') };
-  const all = steps(new Reconcile('d', sceneOf('a').known), BEGIN, saved, DONE, saved, lost, saved);
+  const all = steps(
+    new ReconcileDomain('d', sceneOf('a').known),
+    BEGIN,
+    saved,
+    DONE,
+    saved,
+    lost,
+    saved,
+  );
   assert.deepEqual(all.slice(3), ['putDomain', 'readDomain', 'putDomain']);
 });
 
 test('saved memory that is not in the log prevents a start on another host, unless it is stale', () => {
   const request = { type: 'findWriters', vm: 'd', starter: 'c', disks: [] } as const;
-  const asks = (home: string) => new FindWriters(request, sceneOf(home).known);
+  const asks = (home: string) => new FindLocalDiskWriters(request, sceneOf(home).known);
   const idle: VmInput = { type: 'activeDomainsRead', domains: [] };
   assert.equal(steps(asks('a'), BEGIN, idle, read({ isSaved: true }))[2], 'ERR_DWCP_GUEST_STATE');
   assert.equal(steps(asks('a'), BEGIN, idle, read())[2], 'ok');

@@ -4,10 +4,10 @@ import { DomainArrival } from '../../../src/protocols/libvirt/arrival.ts';
 import {
   cookieText,
   filterCookie,
-  readLaunch,
-  redirectsViewers,
+  readDomainLaunch,
+  redirectsSpiceViewers,
 } from '../../../src/protocols/libvirt/launch.ts';
-import { Reclaim } from '../../../src/protocols/libvirt/reclaim.ts';
+import { MigrationRollback } from '../../../src/protocols/libvirt/reclaim.ts';
 import { DomainSource, type DomainSourceTag } from '../../../src/protocols/libvirt/source.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
@@ -20,7 +20,10 @@ const outcomeOf = (value: unknown) =>
   value instanceof DwcpError ? failed(value) : succeeded(value);
 
 /** The operations in order, and the ending. `answers` has each operation's results, by call. */
-function story(machine: Reclaim | DomainArrival, answers: Record<string, unknown[]>): string {
+function story(
+  machine: MigrationRollback | DomainArrival,
+  answers: Record<string, unknown[]>,
+): string {
   const told: string[] = [];
   let [next] = machine.step({ type: 'start' });
   while (next?.type === 'do') {
@@ -86,15 +89,15 @@ test('a round ends when the next pass has begun and the link is drained', () => 
 
 test('an abort thaws the QEMU process, and waits for libvirtd and its job before resuming the domain', () => {
   assert.equal(
-    story(new Reclaim(true), { lookForJob: [DOWN, true, false], readState: [PAUSED] }),
+    story(new MigrationRollback(true), { lookForJob: [DOWN, true, false], readState: [PAUSED] }),
     'thaw abortJob endJob lookForJob wait lookForJob wait lookForJob readState resume restoreSettings forget ok',
   );
 });
 
 test("an abort does not undo an operator's pause", () => {
-  assert.doesNotMatch(story(new Reclaim(false), { readState: [PAUSED] }), /resume/);
+  assert.doesNotMatch(story(new MigrationRollback(false), { readState: [PAUSED] }), /resume/);
   const byUser = { state: 'paused', pausedBy: 'user' };
-  assert.doesNotMatch(story(new Reclaim(true), { readState: [byUser] }), /resume/);
+  assert.doesNotMatch(story(new MigrationRollback(true), { readState: [byUser] }), /resume/);
 });
 
 test("the destination reports that the VM never ran only if libvirt's Finish was never sent", () => {
@@ -117,12 +120,12 @@ test("the domain XML and addresses are stripped from a peer's migration cookie",
   const allowed = cookieText(filterCookie(cookie));
   assert.match(allowed, /<name>web/);
   assert.doesNotMatch(allowed, /domain|graphics/);
-  assert.throws(() => readLaunch({ uuid: '../x' }), /invalid description/);
+  assert.throws(() => readDomainLaunch({ uuid: '../x' }), /invalid description/);
 });
 
 test('a cookie keeps a valid address for SPICE viewers', () => {
   const redirects = (listen: string, port: number): boolean =>
-    redirectsViewers(
+    redirectsSpiceViewers(
       filterCookie(
         `<c><graphics type='spice' port='${port}' listen='${listen}' tlsPort='-1'/></c>`,
       ),

@@ -8,7 +8,7 @@ import {
   formatXml,
   parseXml,
   textAt,
-  update,
+  updateElements,
   withAttributes,
   withChild,
 } from '../../../src/protocols/libvirt/xml.ts';
@@ -32,8 +32,11 @@ test('parsing and serializing a document preserves it, including the text betwee
 
 test('elements are found, changed and removed by path without mutating the original document', () => {
   const root = parseXml(DOMAIN);
-  const changed = update(withChild(root, element('name', {}, 'c')), 'devices/disk', (disk) =>
-    attributeAt(disk, '', 'device') === 'cdrom' ? null : withAttributes(disk, { device: null }),
+  const changed = updateElements(
+    withChild(root, element('name', {}, 'c')),
+    'devices/disk',
+    (disk) =>
+      attributeAt(disk, '', 'device') === 'cdrom' ? null : withAttributes(disk, { device: null }),
   );
   assert.deepEqual(findAll(changed, 'devices/*'), [element('disk')]);
   assert.deepEqual([textAt(root, 'name'), textAt(changed, 'name')], ['a & b', 'c']);

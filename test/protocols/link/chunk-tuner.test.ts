@@ -2,10 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { ChunkTuner } from '../../../src/protocols/link/chunk-tuner.ts';
-import { type ChunkBounds, settingsOf } from '../../../src/protocols/link/mode-settings.ts';
+import {
+  type ChunkSizeBounds,
+  resolveLinkSettings,
+} from '../../../src/protocols/link/mode-settings.ts';
 
 const AUTO = { streams: 'auto', congestionControl: 'auto', chunkBytes: 'auto' } as const;
-const INTERNET = settingsOf('internet', AUTO).chunk;
+const INTERNET = resolveLinkSettings('internet', AUTO).chunk;
 const KIB = 1024;
 const SECOND_US = 1_000_000;
 
@@ -16,7 +19,7 @@ interface Way {
 }
 
 /** Returns the chunk sizes that the tuner chose, ending with the one it settled on. */
-function settle(way: Way, bounds: ChunkBounds = INTERNET): number[] {
+function settle(way: Way, bounds: ChunkSizeBounds = INTERNET): number[] {
   const seconds = 25;
   const tuner = new ChunkTuner(bounds);
   const sizes = [tuner.chunkBytes];

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type ClimberEffect, StreamClimber } from '../../../src/protocols/link/climber.ts';
+import { StreamCountTuner, type StreamTunerEffect } from '../../../src/protocols/link/climber.ts';
 
 const SECOND_US = 1_000_000;
 
@@ -10,9 +10,13 @@ function climb(
   speedOf: (lane: number, count: number) => number,
   seconds: number,
   saturated = true,
-): { readonly counts: number[]; readonly effects: ClimberEffect[] } {
-  const climber = new StreamClimber({ streamsMin: 1, streamsMax: 16, coolDownUs: 60 * SECOND_US });
-  const effects: ClimberEffect[] = [];
+): { readonly counts: number[]; readonly effects: StreamTunerEffect[] } {
+  const climber = new StreamCountTuner({
+    streamsMin: 1,
+    streamsMax: 16,
+    coolDownUs: 60 * SECOND_US,
+  });
+  const effects: StreamTunerEffect[] = [];
   const counts: number[] = [];
   let next = Math.max(...lanes, -1) + 1;
   for (let second = 0; second < seconds; second += 1) {
@@ -92,7 +96,11 @@ test('on a lossy path with slow streams, streams are added until the path is sat
   // The link carries 25 MB/s and one stream 0.4 MB/s, so 63 streams fill it.
   const lanes = [0, 1, 2, 3];
   const speedOf = (_lane: number, count: number): number => Math.min(0.4e6, 25e6 / count);
-  const climber = new StreamClimber({ streamsMin: 1, streamsMax: 128, coolDownUs: 60 * SECOND_US });
+  const climber = new StreamCountTuner({
+    streamsMin: 1,
+    streamsMax: 128,
+    coolDownUs: 60 * SECOND_US,
+  });
   let next = 4;
   for (let second = 0; second < 60; second += 1) {
     const effects = climber.step({

@@ -8,10 +8,10 @@ import {
 
 const FRESH: EncodingFacts = {
   mode: 'datacenter',
-  isPinned: false,
+  isModePinned: false,
   networkBytesPerSec: null,
   limitBytesPerSec: 0,
-  isForced: false,
+  isEncodingForced: false,
 };
 
 /** `raw`, or the reason to encode and the wire's rate in MB/s. */
@@ -35,7 +35,7 @@ test('pages are encoded while the network or a limit is slower than the processo
 
 test('a hybrid link counts as slow until a high rate has been measured', () => {
   for (const isPinned of [false, true]) {
-    const hybrid = { mode: 'hybrid', isPinned } as const;
+    const hybrid = { mode: 'hybrid', isModePinned: isPinned } as const;
     assert.equal(chosen(hybrid), 'mode at any rate');
     assert.equal(chosen({ ...hybrid, networkBytesPerSec: 300e6 }), 'network at 300');
     assert.equal(chosen({ ...hybrid, networkBytesPerSec: 1180e6 }), 'raw');
@@ -44,9 +44,9 @@ test('a hybrid link counts as slow until a high rate has been measured', () => {
 
 test('an internet link always encodes pages, and a pinned datacenter link only to help convergence', () => {
   assert.equal(chosen({ mode: 'internet', networkBytesPerSec: 1180e6 }), 'mode at 1180');
-  const pinned = { isPinned: true, networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 };
+  const pinned = { isModePinned: true, networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 };
   assert.equal(chosen(pinned), 'raw');
-  assert.equal(chosen({ ...pinned, isForced: true }), 'convergence at 30');
+  assert.equal(chosen({ ...pinned, isEncodingForced: true }), 'convergence at 30');
 });
 
 test('the network is probed only if its rate could change whether pages are encoded', () => {
@@ -54,6 +54,6 @@ test('the network is probed only if its rate could change whether pages are enco
     isWorthProbing({ ...FRESH, ...facts });
   assert.ok(isProbed({}) && isProbed({ limitBytesPerSec: 500e6 }));
   assert.ok(!isProbed({ limitBytesPerSec: 30e6 }));
-  assert.ok(!isProbed({ isPinned: true }));
+  assert.ok(!isProbed({ isModePinned: true }));
   assert.ok(!isProbed({ mode: 'internet' }));
 });

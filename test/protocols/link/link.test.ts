@@ -12,13 +12,16 @@ import {
   type HandshakeOptions,
   LinkHandshake,
 } from '../../../src/protocols/link/handshake.ts';
-import { type KeyInput, linkSecrets } from '../../../src/protocols/link/link-keys.ts';
 import {
-  checkAccept,
-  checkJoin,
-  claimedNode,
-  makeAccept,
-  makeJoin,
+  deriveLinkSecrets,
+  type KeyDerivationInput,
+} from '../../../src/protocols/link/link-keys.ts';
+import {
+  encodeJoinAccept,
+  encodeJoinRequest,
+  unverifiedNodeIdOf,
+  verifyJoinAccept,
+  verifyJoinRequest,
 } from '../../../src/protocols/link/stream-join.ts';
 
 const base: HandshakeOptions = {
@@ -70,7 +73,7 @@ test("two hosts of the same version complete the handshake and learn each other'
     peerRestarted: false,
     encryption: null,
     peerIncarnation: base.incarnation,
-    peerBulk: base.bulkListen,
+    peerBulkAddress: base.bulkListen,
   });
 });
 
@@ -125,28 +128,28 @@ const challenge = new Uint8Array(16).fill(6);
 const request = { node: 'b', streamIndex: 3, nonce: new Uint8Array(16).fill(7) };
 
 test('a stream join authenticated with the link secret is accepted, and the reply is authenticated too', () => {
-  const join = makeJoin(key, challenge, request);
+  const join = encodeJoinRequest(key, challenge, request);
   assert.ok(join.length <= 256, `${join.length} bytes`);
-  assert.equal(claimedNode(join), 'b');
-  assert.deepEqual(checkJoin(key, 'b', challenge, join), { ok: true, value: request });
-  const accept = makeAccept(key, challenge, request.nonce);
-  assert.equal(checkAccept(key, challenge, request.nonce, accept), true);
-  assert.equal(checkAccept(key, challenge, new Uint8Array(16), accept), false);
-  assert.equal(checkAccept(key, new Uint8Array(16), request.nonce, accept), false);
+  assert.equal(unverifiedNodeIdOf(join), 'b');
+  assert.deepEqual(verifyJoinRequest(key, 'b', challenge, join), { ok: true, value: request });
+  const accept = encodeJoinAccept(key, challenge, request.nonce);
+  assert.equal(verifyJoinAccept(key, challenge, request.nonce, accept), true);
+  assert.equal(verifyJoinAccept(key, challenge, new Uint8Array(16), accept), false);
+  assert.equal(verifyJoinAccept(key, new Uint8Array(16), request.nonce, accept), false);
 });
 
 test('a stream join is rejected with a flipped bit or the wrong challenge, peer or secret', () => {
-  const join = makeJoin(key, challenge, request);
+  const join = encodeJoinRequest(key, challenge, request);
   for (let bit = 0; bit < join.length * 8; bit += 1) {
     const forged = Uint8Array.from(join);
     forged[bit >> 3] = (forged[bit >> 3] ?? 0) ^ (1 << (bit & 7));
-    assert.equal(checkJoin(key, 'b', challenge, forged).ok, false, `bit ${bit}`);
+    assert.equal(verifyJoinRequest(key, 'b', challenge, forged).ok, false, `bit ${bit}`);
   }
-  assert.equal(checkJoin(key, 'b', new Uint8Array(16), join).ok, false);
-  assert.equal(checkJoin(key, 'c', challenge, join).ok, false);
+  assert.equal(verifyJoinRequest(key, 'b', new Uint8Array(16), join).ok, false);
+  assert.equal(verifyJoinRequest(key, 'c', challenge, join).ok, false);
   const other = { ...key, secret: new Uint8Array(32) };
-  assert.equal(checkJoin(other, 'b', challenge, join).ok, false);
-  assert.equal(checkJoin(key, 'b', challenge, new Uint8Array(0)).ok, false);
+  assert.equal(verifyJoinRequest(other, 'b', challenge, join).ok, false);
+  assert.equal(verifyJoinRequest(key, 'b', challenge, new Uint8Array(0)).ok, false);
 });
 
 test('traffic is encrypted if either side asks for it, with the longer key, and otherwise is not', () => {
@@ -200,8 +203,8 @@ const [randomOfA, randomOfB] = [new Uint8Array(32).fill(8), new Uint8Array(32).f
 const ofA = { keyBits: 128, ownRandom: randomOfA, peerRandom: randomOfB } as const;
 const ofB = { keyBits: 128, ownRandom: randomOfB, peerRandom: randomOfA } as const;
 
-function secretsOfA(over: Partial<KeyInput> = {}): string[] {
-  const made = linkSecrets({
+function secretsOfA(over: Partial<KeyDerivationInput> = {}): string[] {
+  const made = deriveLinkSecrets({
     hmac,
     secret: key.secret,
     encryption: ofA,

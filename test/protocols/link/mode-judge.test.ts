@@ -3,22 +3,26 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { LINK_MODES, type LinkMode } from '../../../src/ports/link-mode.ts';
 import {
-  classify,
-  MODE_THRESHOLDS,
+  classifyPath,
+  DEFAULT_MODE_THRESHOLDS,
   ModeClassifier,
 } from '../../../src/protocols/link/mode-classifier.ts';
-import type { Bounds, PathSample } from '../../../src/protocols/link/mode-path.ts';
+import type { MeasurementBounds, PathSample } from '../../../src/protocols/link/mode-path.ts';
 
 const GBIT = 125e6;
-const exactly = (value: number): Bounds => ({ least: value, most: value });
-const atLeast = (least: number): Bounds => ({ least, most: null });
-const UNKNOWN: Bounds = { least: null, most: null };
+const exactly = (value: number): MeasurementBounds => ({ lowerBound: value, upperBound: value });
+const atLeast = (least: number): MeasurementBounds => ({ lowerBound: least, upperBound: null });
+const UNKNOWN: MeasurementBounds = { lowerBound: null, upperBound: null };
 /**
  * No hysteresis, so that thresholds do not depend on the current mode and only the table is tested.
  */
-const FLAT = { ...MODE_THRESHOLDS, hysteresis: 0 };
+const FLAT = { ...DEFAULT_MODE_THRESHOLDS, hysteresis: 0 };
 
-function sampleOf(atUs: number, rttUs: Bounds, bytesPerSec: Bounds): PathSample {
+function sampleOf(
+  atUs: number,
+  rttUs: MeasurementBounds,
+  bytesPerSec: MeasurementBounds,
+): PathSample {
   return { atUs, rttUs, bytesPerSec, lossShare: null, jitterUs: null };
 }
 
@@ -26,7 +30,7 @@ test('a low-latency, fast path is classed as datacenter, a distant or slow one a
   for (const current of LINK_MODES) {
     const judged = (rttMs: number, rate: number): LinkMode | null => {
       const way = { rttUs: exactly(rttMs * 1000), bytesPerSec: exactly(rate) };
-      return classify(way, current, FLAT);
+      return classifyPath(way, current, FLAT);
     };
     assert.equal(judged(9.9, GBIT), 'datacenter');
     assert.equal(judged(10, GBIT), 'hybrid');
@@ -38,18 +42,18 @@ test('a low-latency, fast path is classed as datacenter, a distant or slow one a
 
 test("an unmeasured rate does not downgrade a link's mode", () => {
   const near = { rttUs: exactly(1000), bytesPerSec: atLeast(1000) };
-  for (const current of LINK_MODES) assert.equal(classify(near, current, FLAT), null);
+  for (const current of LINK_MODES) assert.equal(classifyPath(near, current, FLAT), null);
   const between = { rttUs: exactly(30_000), bytesPerSec: UNKNOWN };
-  assert.equal(classify(between, 'datacenter', FLAT), 'hybrid', 'no datacenter at any rate');
-  assert.equal(classify(between, 'hybrid', FLAT), null);
-  assert.equal(classify(between, 'internet', FLAT), null);
+  assert.equal(classifyPath(between, 'datacenter', FLAT), 'hybrid', 'no datacenter at any rate');
+  assert.equal(classifyPath(between, 'hybrid', FLAT), null);
+  assert.equal(classifyPath(between, 'internet', FLAT), null);
   const far = { rttUs: exactly(60_000), bytesPerSec: UNKNOWN };
-  for (const current of LINK_MODES) assert.equal(classify(far, current, FLAT), 'internet');
+  for (const current of LINK_MODES) assert.equal(classifyPath(far, current, FLAT), 'internet');
 });
 
 test("round-trip time inflated by the sender's own queues does not put a link in internet mode", () => {
-  const queued = { rttUs: { least: 500, most: 80_000 }, bytesPerSec: exactly(4 * GBIT) };
-  for (const current of LINK_MODES) assert.equal(classify(queued, current, FLAT), null);
+  const queued = { rttUs: { lowerBound: 500, upperBound: 80_000 }, bytesPerSec: exactly(4 * GBIT) };
+  for (const current of LINK_MODES) assert.equal(classifyPath(queued, current, FLAT), null);
 });
 
 test('leaving a mode requires crossing its threshold by 20 %', () => {
@@ -57,14 +61,20 @@ test('leaving a mode requires crossing its threshold by 20 %', () => {
     rttUs: exactly(rttMs * 1000),
     bytesPerSec: exactly(rate),
   });
-  assert.equal(classify(way(11.9, GBIT), 'datacenter', MODE_THRESHOLDS), 'datacenter');
-  assert.equal(classify(way(12.1, GBIT), 'datacenter', MODE_THRESHOLDS), 'hybrid');
-  assert.equal(classify(way(1, 0.81 * GBIT), 'datacenter', MODE_THRESHOLDS), 'datacenter');
-  assert.equal(classify(way(1, 0.79 * GBIT), 'datacenter', MODE_THRESHOLDS), 'internet');
-  assert.equal(classify(way(41, 2 * GBIT), 'internet', MODE_THRESHOLDS), 'internet');
-  assert.equal(classify(way(39, 2 * GBIT), 'internet', MODE_THRESHOLDS), 'hybrid');
-  assert.equal(classify(way(8.1, GBIT), 'hybrid', MODE_THRESHOLDS), 'hybrid');
-  assert.equal(classify(way(7.9, GBIT), 'hybrid', MODE_THRESHOLDS), 'datacenter');
+  assert.equal(classifyPath(way(11.9, GBIT), 'datacenter', DEFAULT_MODE_THRESHOLDS), 'datacenter');
+  assert.equal(classifyPath(way(12.1, GBIT), 'datacenter', DEFAULT_MODE_THRESHOLDS), 'hybrid');
+  assert.equal(
+    classifyPath(way(1, 0.81 * GBIT), 'datacenter', DEFAULT_MODE_THRESHOLDS),
+    'datacenter',
+  );
+  assert.equal(
+    classifyPath(way(1, 0.79 * GBIT), 'datacenter', DEFAULT_MODE_THRESHOLDS),
+    'internet',
+  );
+  assert.equal(classifyPath(way(41, 2 * GBIT), 'internet', DEFAULT_MODE_THRESHOLDS), 'internet');
+  assert.equal(classifyPath(way(39, 2 * GBIT), 'internet', DEFAULT_MODE_THRESHOLDS), 'hybrid');
+  assert.equal(classifyPath(way(8.1, GBIT), 'hybrid', DEFAULT_MODE_THRESHOLDS), 'hybrid');
+  assert.equal(classifyPath(way(7.9, GBIT), 'hybrid', DEFAULT_MODE_THRESHOLDS), 'datacenter');
 });
 
 function judgeOf(rttsMs: readonly number[]): ModeClassifier {

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { BulkPathFacts } from '../../../src/ports/transport.ts';
+import type { BulkPathStats } from '../../../src/ports/transport.ts';
 import {
-  type PathInput,
   PathMeter,
+  type PathMeterInput,
   type PathSample,
 } from '../../../src/protocols/link/mode-path.ts';
 
 const SECOND_US = 1_000_000;
-const NOTHING: BulkPathFacts = {
+const NOTHING: BulkPathStats = {
   streams: 4,
   rttUs: 30_000,
   rttMinUs: 20_000,
@@ -24,9 +24,12 @@ const NOTHING: BulkPathFacts = {
 const BUSY = { ackedBytes: 50e6, busyUs: 4e6, segmentsSent: 1000, segmentsResent: 10 };
 
 /** The sample of one second in which the counters grew by this. */
-function second(growth: Partial<BulkPathFacts>, more: Partial<PathInput> = {}): PathSample | null {
+function second(
+  growth: Partial<BulkPathStats>,
+  more: Partial<PathMeterInput> = {},
+): PathSample | null {
   const meter = new PathMeter();
-  const given = { pingUs: null, limitBytesPerSec: 0, ...more };
+  const given = { pingRttUs: null, limitBytesPerSec: 0, ...more };
   assert.equal(
     meter.sample({ ...given, nowUs: 0, facts: NOTHING }),
     null,
@@ -36,7 +39,7 @@ function second(growth: Partial<BulkPathFacts>, more: Partial<PathInput> = {}): 
 }
 
 test('a link saturated for the whole interval gives a lower and an upper bound on its rate', () => {
-  assert.deepEqual(second(BUSY)?.bytesPerSec, { least: 50e6, most: 50e6 });
+  assert.deepEqual(second(BUSY)?.bytesPerSec, { lowerBound: 50e6, upperBound: 50e6 });
 });
 
 test('an interval limited by the sender is not evidence of a slow network path', () => {
@@ -53,19 +56,19 @@ test('an interval limited by the sender is not evidence of a slow network path',
 
 test('an idle link yields no rate estimate, and takes its round-trip time from pings only', () => {
   const silent = second({});
-  assert.deepEqual(silent?.bytesPerSec, { least: null, most: null });
+  assert.deepEqual(silent?.bytesPerSec, { lowerBound: null, upperBound: null });
   assert.deepEqual(
     silent?.rttUs,
-    { least: null, most: null },
+    { lowerBound: null, upperBound: null },
     'what the kernel has is of long ago',
   );
-  assert.deepEqual(second({}, { pingUs: 700 })?.rttUs, { least: 700, most: 700 });
+  assert.deepEqual(second({}, { pingRttUs: 700 })?.rttUs, { lowerBound: 700, upperBound: 700 });
 });
 
 test("round-trip time measured under the link's own load is only an upper bound", () => {
-  assert.deepEqual(second(BUSY)?.rttUs, { least: 20_000, most: 30_000 });
+  assert.deepEqual(second(BUSY)?.rttUs, { lowerBound: 20_000, upperBound: 30_000 });
   const light = second({ ...BUSY, idlePulls: 5 });
-  assert.deepEqual(light?.rttUs, { least: 30_000, most: 30_000 });
+  assert.deepEqual(light?.rttUs, { lowerBound: 30_000, upperBound: 30_000 });
 });
 
 test('loss is the share of sent data that was retransmitted', () => {

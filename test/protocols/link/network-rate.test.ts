@@ -1,21 +1,28 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NetworkRate, PROBE_BYTES } from '../../../src/protocols/link/network-rate.ts';
+import { NetworkRateEstimator, PROBE_BYTES } from '../../../src/protocols/link/network-rate.ts';
 
 const MINUTE_US = 60e6;
 
 /** A rate that has seen a complete probe with these rates in MB/s. */
-function probed(...rates: readonly number[]): NetworkRate {
-  const network = new NetworkRate();
+function probed(...rates: readonly number[]): NetworkRateEstimator {
+  const network = new NetworkRateEstimator();
   const progress = { deliveredBytes: PROBE_BYTES, rates: rates.map((rate) => rate * 1e6) };
   assert.ok(network.onProbeProgress(progress, 0, 0));
   return network;
 }
 
 /** Adds samples in MB/s. Those of a link that was not saturated are only lower bounds. */
-function sample(network: NetworkRate, isSaturated: boolean, ...rates: readonly number[]): void {
+function sample(
+  network: NetworkRateEstimator,
+  isSaturated: boolean,
+  ...rates: readonly number[]
+): void {
   for (const rate of rates) {
-    network.onSample({ least: rate * 1e6, most: isSaturated ? rate * 1e6 : null }, MINUTE_US);
+    network.onSample(
+      { lowerBound: rate * 1e6, upperBound: isSaturated ? rate * 1e6 : null },
+      MINUTE_US,
+    );
   }
 }
 
@@ -29,7 +36,7 @@ test("a probe is misled neither by slow start, nor by one stall, nor by a shaper
 
 test('a partial probe can show that the network is slow, but never that it is fast', () => {
   const after = (nowMs: number, ...megabytes: readonly number[]): string => {
-    const network = new NetworkRate();
+    const network = new NetworkRateEstimator();
     const progress = { deliveredBytes: 1e6, rates: megabytes.map((rate) => rate * 1e6) };
     if (!network.onProbeProgress(progress, 0, nowMs * 1000)) return 'goes on';
     return network.bytesPerSec === null ? 'unknown' : `${network.bytesPerSec / 1e6}`;
@@ -68,7 +75,7 @@ test('the rate estimate rises when the link exceeds it twice, but not after a si
 });
 
 test('a link with little to send is not estimated as slow', () => {
-  const network = new NetworkRate();
+  const network = new NetworkRateEstimator();
   sample(network, false, 5, 5, 5);
   assert.equal(network.bytesPerSec, null);
   sample(network, false, 900, 800);

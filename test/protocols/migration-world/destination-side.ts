@@ -75,8 +75,13 @@ export class DestinationSide {
     this.#answerWithoutSession(message);
   }
 
-  #begin(begin: DestinationOptions['begin']): void {
-    this.machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
+  #begin(begin: DestinationOptions['startCause']): void {
+    this.machine = new DestinationMachine({
+      migrationId: 'm1',
+      self: 'b',
+      from: 'a',
+      startCause: begin,
+    });
     this.step({ type: 'start' });
   }
 
@@ -178,7 +183,7 @@ export class DestinationSide {
       case 'abandonProgram':
         throw new Error('this world has no embedding program');
       case 'abandonStart':
-        return effect.slow.abandon?.();
+        return effect.slowProcess.abandon?.();
       default:
         return this.#world.perform('destination', effect, step);
     }

@@ -91,8 +91,8 @@ export class SourceSide {
       to: 'b',
       reference: REFERENCE,
       linkIsUp,
-      isRestored,
-      isResumed: this.#isResumed,
+      isRestoredFrozen: isRestored,
+      isResumedPrecopy: this.#isResumed,
       asked: { to: 'b', ...this.#options.asked },
     });
   }

@@ -6,12 +6,12 @@ import {
   COLLECTION_LIMITS,
   type DocumentWrite,
 } from '../../../src/ports/ownership/collections.ts';
-import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { CallQueue } from '../../../src/protocols/ownership/collections/call-queue.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
-import { recover } from '../../../src/protocols/recovery/plan.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { applyForcedRecovery } from '../../../src/protocols/recovery/plan.ts';
 import { LoggedVm } from './logged-vm.ts';
 
 const NO_COMMAND = Uint8Array.of(254);
@@ -46,7 +46,10 @@ test('before the format upgrade, a batch gets the same result as a command that 
   const before = machine.encode();
   const bytes = encodeCommand(batch('a', put('k', '1')));
   for (const author of ['a', 'b']) {
-    assert.deepEqual(new AuthorCheck(machine).execute(bytes, author), machine.execute(NO_COMMAND));
+    assert.deepEqual(
+      new AuthorCheckingApplication(machine).execute(bytes, author),
+      machine.execute(NO_COMMAND),
+    );
   }
   assert.deepEqual(machine.encode(), before);
 });
@@ -60,7 +63,7 @@ test('a duplicate or superseded batch changes nothing, even after a change of co
   next.beginEra(machine.encode());
   assert.deepEqual(run(next, first), ['written 1', 'conflict 1']);
   assert.equal(run(next, late), null);
-  next.apply({ type: 'begin', host: 'a', bootCount: 2, nonce: nonceOf('a', '2') });
+  next.apply({ type: 'begin', host: 'a', bootCount: 2, nonce: buildStartNonce('a', '2') });
   run(next, first);
   assert.equal(next.collections.byKey.size, 0);
   const restarted = { ...batch('a', put('k', '1', 0)), bootCount: 2, sequence: 1 };
@@ -81,7 +84,12 @@ test('a forced recovery invalidates every revision that the lost log may have us
   const unused = copyOf(machine);
   run(machine, batch('a', put('k', '1')));
   for (const each of [machine, unused]) {
-    recover(each, [], { identity: 'cd'.repeat(16), why: '', atMs: 0, markUnconfirmed: () => null });
+    applyForcedRecovery(each, [], {
+      identity: 'cd'.repeat(16),
+      why: '',
+      atMs: 0,
+      markUnconfirmed: () => null,
+    });
   }
   assert.deepEqual(run(copyOf(machine), batch('a', put('k', '2', 1))), [`conflict ${2 ** 32 + 2}`]);
   assert.deepEqual(run(copyOf(unused), batch('a', put('k', '2'))), [`written ${2 ** 32 + 1}`]);
@@ -149,7 +157,7 @@ test('under PBFT a write takes effect when f + 1 voters have submitted it', () =
   assert.deepEqual(run(machine, batch('a', put(key, '1'))), ['notVouched 0']);
   assert.deepEqual(run(machine, batch('b', put(key, '2'))), ['notVouched 0']);
   assert.deepEqual(run(machine, batch('e', put(key, '1'))), ['otherSeat 0']);
-  new AuthorCheck(machine).execute(encodeCommand(batch('c', put(key, '1'))), 'a');
+  new AuthorCheckingApplication(machine).execute(encodeCommand(batch('c', put(key, '1'))), 'a');
   assert.equal(machine.collections.byKey.size, 0, 'a voter cannot speak for another');
   assert.deepEqual(run(machine, batch('c', put(key, '1', 0))), ['written 1']);
   assert.deepEqual(run(machine, batch('d', put(key, '1'), put(key, '1', 0))), [

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import {
   type EngineName,
   type OwnershipCommand,
-  UPGRADED_MARK,
+  UPGRADED_NONCE_PREFIX,
 } from '../../../src/ports/ownership/types.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
@@ -14,7 +14,7 @@ const HOSTS = ['a', 'b', 'c', 'd'];
 function bootstrapped(engine: EngineName, upgraded = HOSTS): OwnershipMachine {
   const machine = new OwnershipMachine({ engine, initialVoters: HOSTS });
   for (const host of upgraded)
-    machine.apply({ type: 'begin', host, bootCount: 1, nonce: UPGRADED_MARK });
+    machine.apply({ type: 'begin', host, bootCount: 1, nonce: UPGRADED_NONCE_PREFIX });
   return machine;
 }
 
@@ -45,7 +45,7 @@ test('until every initial voter is upgraded, the log treats a document write as 
     assert.deepEqual(machine.execute(encodeCommand(command)), machine.execute(Uint8Array.of(200)));
   }
   assert.deepEqual(machine.encode(), before);
-  machine.apply({ type: 'begin', host: 'c', bootCount: 2, nonce: UPGRADED_MARK });
+  machine.apply({ type: 'begin', host: 'c', bootCount: 2, nonce: UPGRADED_NONCE_PREFIX });
   machine.apply({ type: 'dismiss', host: 'd', isFenced: false });
   assert.equal(answers(machine, put('a', 0, 'x')), 'ok');
   machine.restore(before);

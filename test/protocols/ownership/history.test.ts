@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { claimRefusal } from '../../../src/protocols/ownership/claim.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
-import { copyVerdict, startVerdict } from '../../../src/protocols/ownership/custody.ts';
+import { localProcessVerdict, startVerdict } from '../../../src/protocols/ownership/custody.ts';
 import { VmHistories } from '../../../src/protocols/ownership/history/histories.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 import { image, LoggedVm, VM } from './logged-vm.ts';
 
 const historyOf = ({ machine }: LoggedVm) => machine.histories.get(VM) ?? assert.fail('no history');
@@ -79,11 +79,11 @@ test('a claim that names no host is ambiguous until the host that lost the previ
   const log = new LoggedVm().start('a').claim('b').stop().start('b').migrate('c');
   const refusal = () => {
     const entry = log.machine.get(VM) ?? assert.fail();
-    const facts = { self: 'd', entry, from: null, answers: () => false, copy: null };
+    const facts = { self: 'd', entry, from: null, isHostReachable: () => false, frozenCopy: null };
     return claimRefusal({ ...facts, history: historyOf(log) });
   };
   assert.deepEqual(refusal(), { type: 'ambiguous', absent: 'a' });
-  log.must({ type: 'begin', host: 'a', bootCount: 2, nonce: nonceOf('a', '2') });
+  log.must({ type: 'begin', host: 'a', bootCount: 2, nonce: buildStartNonce('a', '2') });
   assert.equal(refusal(), null);
 });
 
@@ -99,7 +99,7 @@ test('a local record from before a start no longer proves that a VM is off once 
 });
 
 test('VM histories are bounded: unused ones are evicted, and images that do not fit count as unreported', () => {
-  const limits = { unusedMax: 2, vmImagesSizeMax: 200, imagesSizeMax: 300 };
+  const limits = { unusedHistoriesMax: 2, imageCharsPerVmMax: 200, totalImageCharsMax: 300 };
   const histories = new VmHistories((vm) => vm === 'used', limits);
   const report = (vm: string, length: number) =>
     histories.recordRun({
@@ -138,6 +138,6 @@ test('a disk keeps its first and its latest files through any number of snapshot
 
 test('a process of a VM without an owner is killed if the VM has had a later epoch', () => {
   const copy = { host: 'a', epoch: 2, isUnlogged: false };
-  const verdicts = [1, 2, 3].map((lastEpoch) => copyVerdict(copy, null, lastEpoch));
+  const verdicts = [1, 2, 3].map((lastEpoch) => localProcessVerdict(copy, null, lastEpoch));
   assert.deepEqual(verdicts, ['register', 'register', 'kill']);
 });

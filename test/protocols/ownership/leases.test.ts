@@ -14,11 +14,11 @@ import {
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import {
+  buildStartNonce,
   clusterIdFromNonce,
-  isIdentity,
-  nonceOf,
+  isClusterId,
 } from '../../../src/protocols/ownership/upgrade.ts';
-import { recover } from '../../../src/protocols/recovery/plan.ts';
+import { applyForcedRecovery } from '../../../src/protocols/recovery/plan.ts';
 import { LoggedVm } from './logged-vm.ts';
 
 const NO_COMMAND = Uint8Array.of(254);
@@ -63,7 +63,7 @@ function write(machine: OwnershipMachine, lease: LeaseId, ifRevision?: number): 
 
 function begin(machine: OwnershipMachine, host: string, hasLeases = true): boolean {
   const bootCount = (machine.bootOf(host)?.bootCount ?? 0) + 1;
-  const nonce = nonceOf(host, `${bootCount}`).replace('.v5', hasLeases ? '.v5' : '');
+  const nonce = buildStartNonce(host, `${bootCount}`).replace('.v5', hasLeases ? '.v5' : '');
   return machine.apply({ type: 'begin', host, bootCount, nonce }).ok;
 }
 
@@ -154,7 +154,7 @@ test('a forced recovery ends every lease term, and new tokens exceed those of th
   const missed = [acquire(lost, 'b'), acquire(lost, 'c')];
   for (const machine of [unused, behind]) {
     const watched = machine.leases.get('job')?.revision ?? -1;
-    recover(machine, [], RECOVERY);
+    applyForcedRecovery(machine, [], RECOVERY);
     assert.equal(machine.leases.holderOf('job'), null);
     assert.notEqual(machine.leases.get('job')?.revision, watched);
     const { token } = acquire(machine, 'b');
@@ -191,11 +191,11 @@ test('a host with data format 4 can connect only until leases are enabled', () =
   const gate = new Gatekeeper({
     host: 'a',
     start,
-    known,
+    storedIntroduction: known,
     storeIntroduction: idle,
     replicaIdentity: idle,
     send: idle,
-    onOutdated: idle,
+    onDirectoryOutdated: idle,
   });
   gate.watch(log);
   gate.onIntroduction('b', encodeIntroduction({ ...known, directoryId: 'b', format: 4 }));
@@ -206,7 +206,7 @@ test('a host with data format 4 can connect only until leases are enabled', () =
 });
 
 test('a valid cluster id is derived from a nonce that carries the lease support marker', () => {
-  assert.ok(isIdentity(clusterIdFromNonce(nonceOf('a'.repeat(16), 'b'.repeat(16)))));
+  assert.ok(isClusterId(clusterIdFromNonce(buildStartNonce('a'.repeat(16), 'b'.repeat(16)))));
 });
 
 test('a lease guard is encoded after the batch, so an older release rejects the batch as malformed', () => {

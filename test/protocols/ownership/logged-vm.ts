@@ -4,7 +4,7 @@ import type { OpenImage } from '../../../src/ports/ownership/history.ts';
 import type { EngineName, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd'];
 export const VM = 'db';
@@ -20,7 +20,7 @@ export class LoggedVm {
   constructor(engine: EngineName = 'raft', isUpgraded = true) {
     this.machine = new OwnershipMachine({ initialVoters: HOSTS, engine });
     for (const host of HOSTS)
-      this.must({ type: 'begin', host, bootCount: 1, nonce: nonceOf(host, '1') });
+      this.must({ type: 'begin', host, bootCount: 1, nonce: buildStartNonce(host, '1') });
     if (isUpgraded) this.upgrade();
   }
 

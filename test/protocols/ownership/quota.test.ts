@@ -1,9 +1,9 @@
 /** The size of all documents is a rule of the log, so it must change at one entry on every host. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { refusalOf } from '../../../src/actors/era/proposals.ts';
+import { refusalOfProposal } from '../../../src/actors/era/proposals.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 
 const MIB = 2 ** 20;
 const UPGRADE = { type: 'upgrade', host: 'a', identity: 'ab'.repeat(16) } as const;
@@ -11,15 +11,20 @@ const UPGRADE = { type: 'upgrade', host: 'a', identity: 'ab'.repeat(16) } as con
 /** Format 3, because b runs an older release. */
 function mixed(): OwnershipMachine {
   const machine = new OwnershipMachine({ initialVoters: ['a', 'b'] });
-  machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: nonceOf('a', '1') });
-  machine.apply({ type: 'begin', host: 'b', bootCount: 1, nonce: nonceOf('b', '1').slice(0, -3) });
+  machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: buildStartNonce('a', '1') });
+  machine.apply({
+    type: 'begin',
+    host: 'b',
+    bootCount: 1,
+    nonce: buildStartNonce('b', '1').slice(0, -3),
+  });
   machine.apply(UPGRADE);
   assert.deepEqual([machine.isUpgraded, machine.upgrade.hostsBlockingUpgrade()], [true, ['b']]);
   return machine;
 }
 
 function upgradeB(machine: OwnershipMachine): void {
-  machine.apply({ type: 'begin', host: 'b', bootCount: 2, nonce: nonceOf('b', '2') });
+  machine.apply({ type: 'begin', host: 'b', bootCount: 2, nonce: buildStartNonce('b', '2') });
 }
 
 function put(machine: OwnershipMachine, key: string, text: string): string {
@@ -85,7 +90,7 @@ test('4,096 VMs may have an owner until the entry that begins format 4, and 8,19
 test('a cluster whose state exceeds the size limit of PBFT cannot switch to PBFT', () => {
   const machine = new OwnershipMachine({ initialVoters: ['a', 'b', 'c', 'd'] });
   const refusal = () =>
-    refusalOf({ engine: 'pbft', adds: null, removes: null }, machine, () => true);
+    refusalOfProposal({ engine: 'pbft', adds: null, removes: null }, machine, () => true);
   machine.documents.overwrite('first', 'x'.repeat(15 * MIB));
   assert.equal(refusal(), null);
   machine.documents.overwrite('second', 'x'.repeat(2 * MIB));

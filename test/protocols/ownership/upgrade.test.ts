@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type EngineName, UPGRADED_MARK } from '../../../src/ports/ownership/types.ts';
-import { AuthorCheck } from '../../../src/protocols/consensus/author-check.ts';
+import { type EngineName, UPGRADED_NONCE_PREFIX } from '../../../src/ports/ownership/types.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 
 const INITIAL_VOTERS = ['a', 'b', 'c', 'd'];
 const IDENTITY = 'ab'.repeat(16);
@@ -13,7 +13,7 @@ const NO_COMMAND = Uint8Array.of(254);
 
 function begun(hosts: readonly string[], engine: EngineName = 'raft'): OwnershipMachine {
   const machine = new OwnershipMachine({ initialVoters: INITIAL_VOTERS, engine });
-  for (const host of hosts) begin(machine, host, 1, nonceOf(host, '1'));
+  for (const host of hosts) begin(machine, host, 1, buildStartNonce(host, '1'));
   return machine;
 }
 
@@ -31,10 +31,10 @@ function assertIgnored(machine: OwnershipMachine, execute = machine.execute.bind
 test('the upgrade waits for a voter that never started, and for one of an older release', () => {
   const machine = begun(['a', 'b', 'c']);
   assertIgnored(machine);
-  begin(machine, 'd', 1, `${UPGRADED_MARK}3f`);
+  begin(machine, 'd', 1, `${UPGRADED_NONCE_PREFIX}3f`);
   assert.deepEqual(machine.upgrade.hostsBlockingUpgrade(), ['d']);
   assertIgnored(machine);
-  begin(machine, 'd', 2, nonceOf('d', '2'));
+  begin(machine, 'd', 2, buildStartNonce('d', '2'));
   assert.equal(machine.apply(UPGRADE).ok, true);
   assert.equal(machine.upgrade.identity, IDENTITY);
 });
@@ -42,7 +42,7 @@ test('the upgrade waits for a voter that never started, and for one of an older 
 test('the upgrade waits for a host that joined but never started, and for one that was downgraded', () => {
   const machine = begun(INITIAL_VOTERS);
   machine.apply({ type: 'join', host: 'e' });
-  begin(machine, 'b', 2, `${UPGRADED_MARK}3f`);
+  begin(machine, 'b', 2, `${UPGRADED_NONCE_PREFIX}3f`);
   assert.deepEqual(machine.upgrade.hostsBlockingUpgrade(), ['b', 'e']);
   assertIgnored(machine);
 });
@@ -53,7 +53,7 @@ test('older releases read a boot nonce of this format as support for documents',
 
 test('an upgrade on behalf of another host, or after the end of an era, is treated as an unknown command', () => {
   const wary = begun(INITIAL_VOTERS, 'pbft');
-  assertIgnored(wary, (bytes) => new AuthorCheck(wary).execute(bytes, 'b'));
+  assertIgnored(wary, (bytes) => new AuthorCheckingApplication(wary).execute(bytes, 'b'));
   const proposal = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
   for (const host of INITIAL_VOTERS)
     wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion: proposal });
@@ -78,7 +78,7 @@ test('the first cluster identity is kept, also across a snapshot, and a malforme
 test('after the upgrade a host cannot start with an older release or another data directory', () => {
   const machine = begun(INITIAL_VOTERS);
   machine.apply(UPGRADE);
-  assert.equal(begin(machine, 'a', 9, `${UPGRADED_MARK}3f`), false);
-  assert.equal(begin(machine, 'a', 9, nonceOf('emptied', '9')), false);
-  assert.equal(begin(machine, 'a', 2, nonceOf('a', '2')), true);
+  assert.equal(begin(machine, 'a', 9, `${UPGRADED_NONCE_PREFIX}3f`), false);
+  assert.equal(begin(machine, 'a', 9, buildStartNonce('emptied', '9')), false);
+  assert.equal(begin(machine, 'a', 2, buildStartNonce('a', '2')), true);
 });

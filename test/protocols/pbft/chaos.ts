@@ -1,7 +1,7 @@
 /** Runs one random history of a PBFT cluster, and checks its invariants. */
 import assert from 'node:assert/strict';
 import { type Core, type GroupOptions, PbftGroup } from '../../../sim/pbft/group.ts';
-import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
+import { faultyReplicasMax } from '../../../src/protocols/consensus/quorum.ts';
 import type { MemberId } from '../../../src/protocols/pbft/types.ts';
 
 const SECOND_US = 1_000_000;
@@ -22,12 +22,12 @@ export function runChaos({ seed, members, liars = [], ...rest }: ChaosOptions): 
     seed,
     ...rest,
     limits: { checkpointEvery: 4, window: 8, chunkBytes: 64 },
-    timing: { requestUs: 300_000, statusUs: 100_000 },
+    timing: { requestTimeoutUs: 300_000, statusIntervalUs: 100_000 },
   });
   const honest = group.cores.filter(({ member }) => !liars.includes(member));
   const asked: (readonly [Core, number])[] = [];
   for (let act = 0; act < ACTS; act += 1) {
-    disturb(group, honest, faultyMax(members) - liars.length);
+    disturb(group, honest, faultyReplicasMax(members) - liars.length);
     const core = honest[group.random.below(honest.length)];
     if (core?.isUp) asked.push([core, group.propose(core, `c${act}`)]);
     group.run(group.random.below(200_000));

@@ -10,7 +10,12 @@ import { PbftGroup } from '../../../sim/pbft/group.ts';
 import { signedMessage } from '../../../sim/pbft/liars.ts';
 import { evaluateProof } from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { findFaultyReplicas } from '../../../src/protocols/pbft/evidence/forensics.ts';
-import type { Certificate, Effect, Signed, Vote } from '../../../src/protocols/pbft/types.ts';
+import type {
+  Certificate,
+  Effect,
+  SignedStatement,
+  Vote,
+} from '../../../src/protocols/pbft/types.ts';
 
 const court = courtOf(4);
 const vote: Vote = { view: 1, sequence: 1, digest: 'a'.repeat(64) };
@@ -29,15 +34,15 @@ const ranLater = certificate('commit', { ...rival, view: 4 }, [1, 2, 4]);
 const prepared = certificate('prepare', vote, [1, 2, 3]);
 const preparedRival = certificate('prepare', rival, [1, 2, 4]);
 
-function viewChange(member: number, ...prepared: Certificate[]): Signed {
+function viewChange(member: number, ...prepared: Certificate[]): SignedStatement {
   return signedMessage(member, { type: 'viewChange', view: 4, stable: null, prepared }).signed;
 }
 
-function newView(...viewChanges: Signed[]): Signed {
+function newView(...viewChanges: SignedStatement[]): SignedStatement {
   return signedMessage(4, { type: 'newView', view: 4, viewChanges }).signed;
 }
 
-function verdicts(other: Certificate, ...newViews: Signed[]): string[] {
+function verdicts(other: Certificate, ...newViews: SignedStatement[]): string[] {
   return findFaultyReplicas(court, other, ran, newViews).map(
     (each) => `${each.accused}: ${each.offence}`,
   );

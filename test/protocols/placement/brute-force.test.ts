@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { PlacementChecker } from '../../../src/protocols/placement/checker.ts';
 import { smallestConflictingRuleSet } from '../../../src/protocols/placement/conflict.ts';
-import { uncoveredHosts } from '../../../src/protocols/placement/reserve.ts';
+import { hostsWithoutFailover } from '../../../src/protocols/placement/reserve.ts';
 import { cluster, host, planned, vm } from './scene.ts';
 
 const HOSTS = [0, 1, 2, 3];
@@ -40,9 +40,9 @@ test('with 4 hosts and 8 VMs, exactly the hosts whose VMs fit nowhere else lack 
   const property = fc.property(placed, exactly(4, fc.nat(9)), (vms, free) => {
     const sizes = HOSTS.map((at) => vms.filter(([on]) => on === at).map(([, gib]) => gib));
     const expected = HOSTS.filter((at) => !fitsSomehow(sizes[at] ?? [], free.with(at, 0)));
-    const parameters = { protectedHosts: HOSTS, mayRestart: () => true };
+    const parameters = { protectedHosts: HOSTS, mayRestartOn: () => true };
     assert.deepEqual(
-      uncoveredHosts(new PlacementChecker(groupOf(sizes, free)).evaluator, parameters),
+      hostsWithoutFailover(new PlacementChecker(groupOf(sizes, free)).evaluator, parameters),
       expected,
     );
     counts.add(expected.length);

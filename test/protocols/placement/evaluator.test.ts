@@ -5,14 +5,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { Evaluator } from '../../../src/protocols/placement/evaluator.ts';
-import type { AffinityConstraint, Problem } from '../../../src/protocols/placement/problem.ts';
+import { PlacementEvaluator } from '../../../src/protocols/placement/evaluator.ts';
+import type {
+  AffinityConstraint,
+  PlacementModel,
+} from '../../../src/protocols/placement/problem.ts';
 
 const HOSTS = 4;
 const RULES = ['allowed', 'room', 'apart', 'together', 'spread', 'near'] as const;
 
 /** How often each rule is broken when the VMs are on `hosts`. */
-function broken(problem: Problem, hosts: readonly number[]): Record<string, number> {
+function broken(problem: PlacementModel, hosts: readonly number[]): Record<string, number> {
   const { vms, resources, affinities } = problem;
   const count: Record<string, number> = Object.fromEntries(RULES.map((rule) => [rule, 0]));
   const add = (rule: string, by: number): void => {
@@ -38,13 +41,15 @@ function brokenTie(tie: AffinityConstraint, hosts: readonly number[]): number {
   const zones = [...new Set(used)];
   switch (tie.type) {
     case 'apart': {
-      const over = zones.map((zone) => used.filter((each) => each === zone).length - tie.most);
+      const over = zones.map(
+        (zone) => used.filter((each) => each === zone).length - tie.membersPerZoneMax,
+      );
       return over.reduce((sum, each) => sum + Math.max(0, each), 0);
     }
     case 'together':
       return Math.max(0, zones.length - 1);
     case 'spread':
-      return Math.max(0, Math.min(tie.least, tie.members.length) - zones.length);
+      return Math.max(0, Math.min(tie.zonesMin, tie.members.length) - zones.length);
     case 'near':
       return zones.filter((zone) => !zonesOf(tie.others).includes(zone)).length;
   }
@@ -54,16 +59,16 @@ function brokenTie(tie: AffinityConstraint, hosts: readonly number[]): number {
  * The cost by definition: load above the safety level, imbalance between free resources, and
  * migrations.
  */
-function cost(problem: Problem, hosts: readonly number[]): number {
+function cost(problem: PlacementModel, hosts: readonly number[]): number {
   const { vms, resources, balances, migrationCosts } = problem;
   let sum = 0;
-  for (const [host, { capacity, safety }] of problem.hosts.entries()) {
+  for (const [host, { capacity, overloadThresholds }] of problem.hosts.entries()) {
     const load = resources.map((_, at) =>
       vms.reduce((all, { needs }, vm) => all + (hosts[vm] === host ? (needs[at] ?? 0) : 0), 0),
     );
     const free = load.map((each, at) => (capacity[at] ?? 0) - each);
     for (const [at, { loadWeight }] of resources.entries()) {
-      sum += loadWeight * Math.max(0, (load[at] ?? 0) - (safety[at] ?? 0));
+      sum += loadWeight * Math.max(0, (load[at] ?? 0) - (overloadThresholds[at] ?? 0));
     }
     for (const { against, of, target, weight } of balances) {
       sum += weight * Math.max(0, target * (free[against] ?? 0) - (free[of] ?? 0));
@@ -77,7 +82,7 @@ function cost(problem: Problem, hosts: readonly number[]): number {
   for (const [vm, { host, moveCost }] of vms.entries()) {
     const now = hosts[vm] ?? 0;
     if (now !== host)
-      sum += moveCost * migrationCosts.perVm + (migrationCosts.between?.[host]?.[now] ?? 0);
+      sum += moveCost * migrationCosts.perVm + (migrationCosts.byHostPair?.[host]?.[now] ?? 0);
   }
   return sum;
 }
@@ -97,7 +102,7 @@ function tieOf(vmCount: number): fc.Arbitrary<AffinityConstraint> {
   }) as fc.Arbitrary<AffinityConstraint>;
 }
 
-function problemOf(vmCount: number): fc.Arbitrary<Problem> {
+function problemOf(vmCount: number): fc.Arbitrary<PlacementModel> {
   const pair = (max: number) => fc.array(fc.nat(max), { minLength: 2, maxLength: 2 });
   const row = fc.array(fc.nat(3), { minLength: HOSTS, maxLength: HOSTS });
   const vm = fc.record({
@@ -113,7 +118,7 @@ function problemOf(vmCount: number): fc.Arbitrary<Problem> {
       .map((transient) =>
         transient.map((isTransient, at) => ({ isTransient, loadWeight: at + 1 })),
       ),
-    hosts: fc.array(fc.record({ capacity: pair(16), safety: pair(8) }), {
+    hosts: fc.array(fc.record({ capacity: pair(16), overloadThresholds: pair(8) }), {
       minLength: HOSTS,
       maxLength: HOSTS,
     }),
@@ -123,7 +128,7 @@ function problemOf(vmCount: number): fc.Arbitrary<Problem> {
     migrationCosts: fc.record({
       perVm: fc.nat(3),
       perService: fc.nat(9),
-      between: fc.option(fc.array(row, { minLength: HOSTS, maxLength: HOSTS })),
+      byHostPair: fc.option(fc.array(row, { minLength: HOSTS, maxLength: HOSTS })),
     }),
   });
 }
@@ -138,7 +143,7 @@ test("every placement in a tiny cluster is evaluated as each rule's definition r
   const decided = new Map<string, number>();
   const vmCounts = fc.integer({ min: 1, max: 4 });
   const property = fc.property(vmCounts.chain(problemOf), (problem) => {
-    const evaluator = new Evaluator(problem);
+    const evaluator = new PlacementEvaluator(problem);
     for (const hosts of placements(problem.vms.length)) {
       for (const [vm, to] of hosts.entries()) evaluator.move(vm, to);
       const expected = broken(problem, hosts);
@@ -159,7 +164,7 @@ test('with eight VMs, a migration from a valid placement is refused exactly when
   const seen = new Set<string>();
   const walk = fc.array(fc.tuple(fc.nat(7), host), { minLength: 60, maxLength: 60 });
   const property = fc.property(problemOf(8), walk, (problem, steps) => {
-    const evaluator = new Evaluator(problem);
+    const evaluator = new PlacementEvaluator(problem);
     const hosts = problem.vms.map((vm) => vm.host);
     for (const [vm, to] of steps) {
       const after = hosts.with(vm, to);

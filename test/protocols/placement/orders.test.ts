@@ -3,8 +3,8 @@ import { test } from 'node:test';
 import type { PlacementProblem } from '../../../src/ports/placement.ts';
 import {
   type HeldMigration,
+  MigrationOrderHandler,
   type OrderedMigration,
-  Orders,
 } from '../../../src/protocols/placement/plans/orders.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../../src/util/errors.ts';
 
@@ -26,10 +26,10 @@ class Source {
   held: HeldMigration | undefined;
   difference: PlacementProblem | null = null;
   guest: { migrationId: string | null } | undefined = { migrationId: null };
-  readonly #orders = new Orders({
+  readonly #orders = new MigrationOrderHandler({
     self: 'a',
     trustsPeers: () => this.trustsPeers,
-    entry: (vm) => ({
+    ownershipOf: (vm) => ({
       vm,
       owner: this.owner,
       epoch: 1,
@@ -37,8 +37,8 @@ class Source {
       migration: null,
     }),
     guest: () => this.guest,
-    held: () => this.held,
-    difference: () => this.difference,
+    heldMigrationOf: () => this.held,
+    verificationProblemOf: () => this.difference,
   });
 
   order(change: Partial<OrderedMigration> = {}, planner = 'c'): string {
@@ -107,8 +107,8 @@ test('a held migration switches over when its plan says so, and is aborted if it
   const source = new Source();
   const current = { isHolding: true, isCuttingOver: false, downtimeMs: 5, problem: null };
   const failing = (code: string) => ({ ...held, problem: { code, message: '', hint: null } });
-  const held = { ...current, migrationId: 'm', to: 'b', isInherited: true };
-  source.held = { ...held, isInherited: false };
+  const held = { ...current, migrationId: 'm', to: 'b', predatesAgentStart: true };
+  source.held = { ...held, predatesAgentStart: false };
   assert.equal(source.order({ hold: 'cutover' }), 'busy', "an operator's hold is left alone");
   source.held = held;
   assert.equal(source.order({ hold: 'keep' }), 'moving', 'as after a restart, nothing begins');

@@ -5,8 +5,8 @@ import type { Cluster, MigrationRoute } from '../../../src/protocols/placement/c
 import { type PlannedSteps, plan } from '../../../src/protocols/placement/planning.ts';
 import {
   type CheckReport,
-  CONCURRENT_CHECKS_MAX,
-  PlanChecks,
+  CONCURRENT_DRY_RUNS_MAX,
+  PlanDryRuns,
 } from '../../../src/protocols/placement/plans/plan-checks.ts';
 import { cluster, GIB, host, link, vm } from './scene.ts';
 
@@ -33,21 +33,21 @@ function checked(
   answer: (way: MigrationRoute) => CheckReport | null,
   below: (count: number) => number = () => 0,
 ): PlannedSteps {
-  const checks = new PlanChecks(goal, group, plan(goal, group) ?? assert.fail());
+  const checks = new PlanDryRuns(goal, group, plan(goal, group) ?? assert.fail());
   const pending: MigrationRoute[] = [];
   for (let effects = checks.step({ type: 'begin' }); ; ) {
     for (const effect of effects) {
       if (effect.type === 'propose') return effect.planned;
-      pending.push(effect.way);
+      pending.push(effect.route);
     }
-    assert.ok(pending.length <= CONCURRENT_CHECKS_MAX);
+    assert.ok(pending.length <= CONCURRENT_DRY_RUNS_MAX);
     const [way] = pending.splice(below(pending.length), 1);
     const report = way === undefined ? null : answer(way);
     if (way === undefined) effects = checks.step({ type: 'timeout' });
     else if (report === null) effects = [];
     else {
-      effects = checks.step({ type: 'report', way, report });
-      assert.deepEqual(checks.step({ type: 'report', way, report: REFUSED }), []);
+      effects = checks.step({ type: 'report', route: way, report });
+      assert.deepEqual(checks.step({ type: 'report', route: way, report: REFUSED }), []);
     }
   }
 }

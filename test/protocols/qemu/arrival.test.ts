@@ -39,7 +39,7 @@ function nameOf(effect: AnyArrivalEffect): string {
 
 /** Returns a function that gives inputs to a new machine, and names their effects. */
 function arrival(path: 'direct' | 'stream', ...first: ArrivalInput[]) {
-  const machine = new Arrival({ isDirect: path === 'direct', keepsPages: path === 'direct' });
+  const machine = new Arrival({ isDirect: path === 'direct', ramOutlivesQemu: path === 'direct' });
   const give = (...inputs: ArrivalInput[]): string[] =>
     inputs
       .flatMap((input) => machine.step(input))
@@ -132,7 +132,7 @@ test('a dead destination QEMU is replaced up to 16 times if its RAM is kept, and
 });
 
 test('if the destination QEMU dies and loses its pages, the source restarts the copy, unless all was sent', () => {
-  const emptied: ArrivalInput = { type: 'exited', isRepeatable: true, hasBegun: true };
+  const emptied: ArrivalInput = { type: 'exited', isRepeatable: true, hasStreamBegun: true };
   const load: ArrivalInput[] = [{ type: 'load' }, { type: 'revoked', outcome: OK }];
   const give = arrival('stream');
   assert.deepEqual(give(emptied, emptied), ['sendReturn']);

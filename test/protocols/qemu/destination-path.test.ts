@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { chooseDestinationPath } from '../../../src/protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../src/protocols/qemu/destination/orphans.ts';
-import { readEndpoint, writeEndpoint } from '../../../src/protocols/vmm/endpoint.ts';
+import { decodeQemuEndpoint, encodeQemuEndpoint } from '../../../src/protocols/vmm/endpoint.ts';
 
 test('the destination chooses the fastest data path that both sides support', () => {
   const choose = (changes: object): string => {
@@ -29,13 +29,13 @@ test('an endpoint keeps the field names of earlier releases', () => {
     { keptDisks, takesPages: true },
     { keptDisks, reason: 'because' },
   ]) {
-    assert.deepEqual(writeEndpoint(readEndpoint(wire)), wire);
+    assert.deepEqual(encodeQemuEndpoint(decodeQemuEndpoint(wire)), wire);
   }
 });
 
 test("a malformed endpoint offers only QEMU's unmodified migration stream", () => {
   const wire = { memory: 1, takesPages: 'yes', reason: '\u001b[2J', keptDisks: { '/a': 1 } };
-  assert.deepEqual(readEndpoint(wire), {
+  assert.deepEqual(decodeQemuEndpoint(wire), {
     memory: { path: 'stream', takesPages: false, reason: null },
     keptDisks: {},
   });

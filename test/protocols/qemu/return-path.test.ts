@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { ReturnPath } from '../../../src/protocols/vmm/return-path.ts';
+import { ReturnPathFilter } from '../../../src/protocols/vmm/return-path.ts';
 
 function message(type: number, data: readonly number[]): number[] {
   return [type >> 8, type & 255, data.length >> 8, data.length & 255, ...data];
@@ -15,13 +15,13 @@ const CONVERSATION = [...PONG, ...REQUEST, ...SWITCH_ACK, ...SHUT_OK];
 const PASSED = [...PONG, ...REQUEST, ...SWITCH_ACK];
 
 function run(parts: readonly number[][]): { forward: number[]; loaded: boolean } {
-  const path = new ReturnPath();
+  const path = new ReturnPathFilter();
   const forward: number[] = [];
   let loaded = false;
   for (const part of parts) {
     const step = path.push(Uint8Array.from(part));
-    forward.push(...step.forward);
-    loaded = step.loaded;
+    forward.push(...step.bytesToForward);
+    loaded = step.isVmLoaded;
   }
   return { forward, loaded };
 }
@@ -39,11 +39,11 @@ test('no byte of a partially received SHUT(0) is forwarded', () => {
 });
 
 test('a SHUT with an error status is forwarded and is not treated as a successful load', () => {
-  const path = new ReturnPath();
+  const path = new ReturnPathFilter();
   const step = path.push(Uint8Array.from(message(1, [0, 0, 0, 1])));
-  assert.deepEqual([...step.forward], message(1, [0, 0, 0, 1]));
-  assert.equal(step.loaded, false);
-  assert.equal(step.failure, 1);
+  assert.deepEqual([...step.bytesToForward], message(1, [0, 0, 0, 1]));
+  assert.equal(step.isVmLoaded, false);
+  assert.equal(step.failureStatus, 1);
 });
 
 test('unknown types, wrong lengths and messages after SHUT(0) fail with an error code', () => {
@@ -61,11 +61,11 @@ test('unknown types, wrong lengths and messages after SHUT(0) fail with an error
 });
 
 test('after the commit the source receives SHUT(0), even one that arrived earlier', () => {
-  const late = new ReturnPath();
+  const late = new ReturnPathFilter();
   assert.deepEqual([...late.releaseLoadedMessage()], []);
-  assert.deepEqual([...late.push(Uint8Array.from(CONVERSATION)).forward], CONVERSATION);
-  const early = new ReturnPath();
-  assert.deepEqual([...early.push(Uint8Array.from(CONVERSATION)).forward], PASSED);
+  assert.deepEqual([...late.push(Uint8Array.from(CONVERSATION)).bytesToForward], CONVERSATION);
+  const early = new ReturnPathFilter();
+  assert.deepEqual([...early.push(Uint8Array.from(CONVERSATION)).bytesToForward], PASSED);
   assert.deepEqual([...early.releaseLoadedMessage()], SHUT_OK);
   assert.deepEqual([...early.releaseLoadedMessage()], []);
 });
@@ -74,7 +74,7 @@ test('malformed input causes only an error with a code or a bounded wait', () =>
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       try {
-        new ReturnPath().push(bytes);
+        new ReturnPathFilter().push(bytes);
       } catch (error) {
         assert.equal((error as { code?: string }).code, 'ERR_DWCP_PROTOCOL');
       }
@@ -84,9 +84,9 @@ test('malformed input causes only an error with a code or a bounded wait', () =>
 });
 
 test("a replacement QEMU's repeated messages are not forwarded, and the first QEMU's partial message is dropped", () => {
-  const path = new ReturnPath();
+  const path = new ReturnPathFilter();
   const forwarded = (bytes: readonly number[]): number[] => [
-    ...path.push(Uint8Array.from(bytes)).forward,
+    ...path.push(Uint8Array.from(bytes)).bytesToForward,
   ];
   assert.deepEqual(forwarded([...PONG, ...REQUEST.slice(0, 6)]), PONG);
   path.onQemuReplaced();

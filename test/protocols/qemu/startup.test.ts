@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  Startup,
+  DestinationQemuStartup,
   type StartupEffect,
   type StartupOptions,
 } from '../../../src/protocols/qemu/destination/startup.ts';
@@ -20,7 +20,7 @@ function nameOf(effect: StartupEffect): string {
  * Runs the start-up machine to its end. The request named `refused` fails, and all others succeed.
  */
 function start(options: Partial<StartupOptions>, refused = '', hasSharedRam = true): string[] {
-  const machine = new Startup({
+  const machine = new DestinationQemuStartup({
     dataPathOptions,
     hasPreviousQemu: false,
     agreedPath: null,

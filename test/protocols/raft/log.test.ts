@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { RaftLog } from '../../../src/protocols/raft/log.ts';
-import { Inflights } from '../../../src/protocols/raft/replication/inflights.ts';
+import { InflightWindow } from '../../../src/protocols/raft/replication/inflights.ts';
 import type { Entry } from '../../../src/protocols/raft/types.ts';
 
 const someTerms = fc.array(fc.integer({ min: 1, max: 5 }), { maxLength: 12 });
@@ -119,7 +119,7 @@ test('the in-flight window counts unacknowledged messages and bytes', () => {
   const someStep = fc.record({ free: fc.boolean(), bytes: fc.nat(40), at: fc.nat(20) });
   fc.assert(
     fc.property(fc.array(someStep, { maxLength: 40 }), (steps) => {
-      const window = new Inflights(4, 100);
+      const window = new InflightWindow(4, 100);
       let model: { index: number; bytes: number }[] = [];
       let last = 0;
       for (const { free, bytes, at } of steps) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Stage } from '../../../src/ports/local-sockets.ts';
+import type { RelayStage } from '../../../src/ports/local-sockets.ts';
 import {
   formatEndpoint,
   parseEndpoint,
@@ -108,9 +108,9 @@ describe('a relay', () => {
   });
 
   test('closes a connection with an overdue handshake only if it may be keeping a VM paused', () => {
-    const ends = (stage: Stage, beside: Stage): boolean => {
+    const ends = (stage: RelayStage, beside: RelayStage): boolean => {
       const core = relay(LINK, ACCEPTED, { type: 'accepted', peer: 'b', connection: 8, ...ROUTE });
-      const stages = new Map<string, Stage>().set('b/7', stage).set('b/8', beside);
+      const stages = new Map<string, RelayStage>().set('b/7', stage).set('b/8', beside);
       return summarize(core.step({ type: 'handshakeDue', ...CARRIED, stages })).includes('close');
     };
     assert.deepEqual([ends('silent', 'disk'), ends('handshake', 'stream')], [true, true]);

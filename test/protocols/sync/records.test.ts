@@ -8,13 +8,13 @@ import {
   encodeReport,
 } from '../../../src/actors/sync/record-wire.ts';
 import type { RecordInput } from '../../../src/protocols/sync/record-types.ts';
-import { Records } from '../../../src/protocols/sync/records.ts';
+import { HostRecordGossip } from '../../../src/protocols/sync/records.ts';
 
 const HOUR_US = 3.6e9;
 
 /** Hosts a, b and c, connected in a chain. Each clock is an hour ahead of the previous host's. */
 class Row {
-  readonly cores = new Map<string, Records>();
+  readonly cores = new Map<string, HostRecordGossip>();
   nowUs = 0;
 
   constructor() {
@@ -23,7 +23,10 @@ class Row {
 
   start(self: string, bootCount: number): void {
     const random = { below: (count: number) => count - 1 };
-    this.cores.set(self, new Records({ self, bootCount, random, notary: simNotary(self) }));
+    this.cores.set(
+      self,
+      new HostRecordGossip({ self, bootCount, random, notary: simNotary(self) }),
+    );
     this.step(self, { type: 'hosts', hosts: new Set('abc') });
     this.step(self, { type: 'peers', peers: self === 'b' ? [] : ['b'] });
   }

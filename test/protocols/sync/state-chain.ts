@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { calmPlan, World } from '../../../sim/index.ts';
 import { decodeState, encodeState } from '../../../src/actors/sync/state/wire.ts';
 import type { ChunkTransfer, StateProgress } from '../../../src/ports/group/shared-state.ts';
-import { BulkState } from '../../../src/protocols/sync/state/bulk-state.ts';
+import { BulkStateDistributor } from '../../../src/protocols/sync/state/bulk-state.ts';
 import type { StateEffect, StateInput } from '../../../src/protocols/sync/state/types.ts';
 import { DwcpError, type Outcome, succeeded } from '../../../src/util/errors.ts';
 
@@ -25,7 +25,7 @@ export class StateChain {
   readonly misers: Set<string> = new Set();
   outcome: Outcome<readonly StateProgress[]> | null = null;
   readonly #shelves = new Map(NAMES.map((name) => [name, new Set<string>()]));
-  readonly #cores = new Map<string, BulkState>();
+  readonly #cores = new Map<string, BulkStateDistributor>();
   readonly #wireFreeUs = new Map<string, number>();
 
   constructor(seed: number = 1, lossPermyriad: number = 0) {
@@ -53,7 +53,7 @@ export class StateChain {
     const host = this.world.hostNamed(name);
     if (!host.up) host.restart();
     const peers = [...this.#cores.keys()];
-    this.#cores.set(name, new BulkState(name, host.random('state')));
+    this.#cores.set(name, new BulkStateDistributor(name, host.random('state')));
     host.on<Uint8Array>('state', (bytes, from) => {
       this.#step(name, { type: 'heard', from, message: decodeState(bytes) ?? assert.fail() });
     });

@@ -9,10 +9,10 @@ const REVIEW: ClaimInput = { type: 'review', nowUs: 0 };
 /** Returns the step function for host a's claim of the VM v, with a deadline at time 10. */
 function claim(scene: Scene, knows: Partial<ClaimKnowledge> = {}): (input: ClaimInput) => string {
   const core = new Claim(
-    { vm: 'v', operator: 'ann', from: null, choice: null, untilUs: 10 },
+    { vm: 'v', operator: 'ann', from: null, frozenCopyChoice: null, linkDownDeadlineUs: 10 },
     {
       self: 'a',
-      answers: scene.known.isLinked,
+      isHostReachable: scene.known.isLinked,
       entry: () => scene.log.get('v'),
       history: () => null,
       guest: () => undefined,

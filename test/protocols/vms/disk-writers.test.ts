@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DomainSpec } from '../../../src/ports/domains.ts';
 import type { StoredSpec } from '../../../src/ports/vms.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
-import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
 import {
-  CheckWriters,
-  FindWriters,
-  refusalOfLoggedWriter,
+  CheckDiskWriters,
+  diskConflictRefusal,
+  FindLocalDiskWriters,
 } from '../../../src/protocols/vms/disk-writers.ts';
 import { BEGIN, Scene, steps } from './scene.ts';
 
@@ -34,8 +34,8 @@ function qemu(file: string, ...more: string[]): StoredSpec {
 function isRefused(starting: StoredSpec, running: DomainSpec): boolean {
   const scene = new Scene();
   scene.domains.set('v', { spec: running, autostart: false });
-  const [first] = steps(new CheckWriters('new', starting, scene.known), BEGIN);
-  const last = refusalToOpen('new', bootAction('new', starting, scene.known), scene.known);
+  const [first] = steps(new CheckDiskWriters('new', starting, scene.known), BEGIN);
+  const last = refusalToStartProcess('new', bootAction('new', starting, scene.known), scene.known);
   assert.equal(first === 'ERR_DWCP_GUEST_STATE', last !== null);
   return last !== null;
 }
@@ -69,7 +69,7 @@ test('a host reports a libvirt domain that writes to the disk, and distinguishes
   scene.domains.set('d', { spec, autostart: false });
   const disks = scene.known.disksOf(spec);
   const answer = (uuid: string): string | undefined => {
-    const core = new FindWriters(
+    const core = new FindLocalDiskWriters(
       { type: 'findWriters', vm: 'd', starter: 'b', disks },
       scene.known,
     );
@@ -86,11 +86,16 @@ test('only one of two VMs that write to one disk fails over from a dead host, un
   const spec = domain(block());
   for (const vm of ['v', 'w']) scene.domains.set(vm, { spec, autostart: false });
   assert.ok(scene.log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) }).ok);
-  const mayStart = (vm: string) => refusalOfLoggedWriter(vm, spec, scene.known) === null;
+  const mayStart = (vm: string) => diskConflictRefusal(vm, spec, scene.known) === null;
   assert.ok(mayStart('v'));
   const epoch = scene.log.get('v')?.epoch ?? 0;
   assert.ok(scene.log.apply({ type: 'claim', vm: 'v', epoch, host: 'a', operator: 'fencing' }).ok);
   assert.deepEqual([mayStart('v'), mayStart('w')], [true, false]);
-  scene.log.apply({ type: 'begin', host: 'b', bootCount: 1, nonce: nonceOf('0'.repeat(16), '1') });
+  scene.log.apply({
+    type: 'begin',
+    host: 'b',
+    bootCount: 1,
+    nonce: buildStartNonce('0'.repeat(16), '1'),
+  });
   assert.ok(!mayStart('v'));
 });

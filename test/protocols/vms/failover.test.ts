@@ -4,9 +4,9 @@ import type { VmRules } from '../../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
-import { COMMAND_FAILED } from '../../../src/protocols/vms/host-fencer.ts';
+import { FENCING_FAILED_CODE } from '../../../src/protocols/vms/host-fencer.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
-import { Takeover, Vouch } from '../../../src/protocols/vms/takeover.ts';
+import { AttestFencing, Takeover } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError, failed } from '../../../src/util/errors.ts';
 import { ADMITTED, BEGIN, DONE, Scene, shown, steps, surveyed } from './scene.ts';
 
@@ -39,14 +39,17 @@ describe('the failover target', () => {
   });
 
   it('asks its peers in turn to fence if its own fence command fails, but not under PBFT', () => {
-    const broken: VmInput = { type: 'failed', error: new DwcpError(COMMAND_FAILED, 'no route') };
+    const broken: VmInput = {
+      type: 'failed',
+      error: new DwcpError(FENCING_FAILED_CODE, 'no route'),
+    };
     const log = new OwnershipMachine({ initialVoters: ['a', 'b', 'c', 'd'] });
     const takeover = fencing(Object.assign(new Scene(), { log }));
     assert.deepEqual(takeover.step(broken), [{ type: 'fenceOwner', by: 'c' }]);
     assert.deepEqual(takeover.step(FAILED), [{ type: 'fenceOwner', by: 'd' }]);
-    assert.deepEqual(steps(takeover, FENCED, broken), ['claim', COMMAND_FAILED]);
+    assert.deepEqual(steps(takeover, FENCED, broken), ['claim', FENCING_FAILED_CODE]);
     const distrustful = fencing(Object.assign(new Scene(), { log, engine: 'pbft' }));
-    assert.equal(shown(distrustful.step(broken)), COMMAND_FAILED);
+    assert.equal(shown(distrustful.step(broken)), FENCING_FAILED_CODE);
   });
 
   it('neither fences nor claims while it has an old process or old disks of the VM', () => {
@@ -77,7 +80,7 @@ describe('the failover target', () => {
 
 describe('a voter', () => {
   it('endorses the failover target only after it has fenced the old host itself', () => {
-    const vouch = new Vouch('v', 'c', new Scene().known);
+    const vouch = new AttestFencing('v', 'c', new Scene().known);
     assert.deepEqual(steps(vouch, BEGIN, DONE), ['catchUp', 'fenceOwner']);
     const command = { type: 'vouch', vm: 'v', epoch: 1, host: 'a', inFavourOf: 'c' };
     assert.deepEqual(vouch.step(FENCED), [{ type: 'propose', command, timeoutMs: 10_000 }]);
@@ -166,6 +169,6 @@ it("failed fencing postpones the failover of all of a host's VMs, while other fa
     });
     return [...effects.map(({ type }) => type), ...Array.from({ length: 5 }, due)].join(' ');
   };
-  assert.equal(after(COMMAND_FAILED), 'warn warn 0 0 0 0 1');
+  assert.equal(after(FENCING_FAILED_CODE), 'warn warn 0 0 0 0 1');
   assert.equal(after('ERR_DWCP_CONFIG'), 'warn failOver 0 0 0 0 0');
 });

@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { hasChangedSignificantly, ownReport } from '../../../src/actors/sync/own-report.ts';
+import {
+  buildOwnHostReport,
+  hasChangedSignificantly,
+} from '../../../src/actors/sync/own-report.ts';
 import { decodeReport, encodeReport } from '../../../src/actors/sync/record-wire.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
 import { NO_FENCING } from '../../../src/ports/vms.ts';
@@ -142,9 +145,9 @@ test('a host that fell silent as its credentials expired is not powered off', ()
     const view = new NodeView();
     view.credentialsExpireWithin = (ms) => validForMs <= ms;
     const dependencies = { view, labels: {}, figures: () => ({}) } as Parameters<
-      typeof ownReport
+      typeof buildOwnHostReport
     >[0];
-    return decodeReport(encodeReport(ownReport(dependencies))) ?? assert.fail();
+    return decodeReport(encodeReport(buildOwnHostReport(dependencies))) ?? assert.fail();
   };
   const [valid, expiring] = [reportOf(3_600_000), reportOf(60_000)];
   assert.ok(hasChangedSignificantly(valid, expiring));

@@ -15,7 +15,13 @@ function shutdownWith(vms: 'stop' | 'migrate') {
     rest: Partial<ShutdownInput> = {},
   ): string => {
     const vms = Object.entries(states).map(([name, state]) => ({ name, state }));
-    const effects = core.step({ nowUs: second * 1e6, vms, migrations: [], planned: [], ...rest });
+    const effects = core.step({
+      nowUs: second * 1e6,
+      vms,
+      migrations: [],
+      plannedEvacuations: [],
+      ...rest,
+    });
     const actions = effects.filter(({ type }) => type !== 'log');
     return actions.map((action) => Object.values(action).join(' ')).join(', ');
   };
@@ -64,9 +70,9 @@ test('host shutdown cancels an incoming migration immediately, and an outgoing o
 test('a VM that the evacuation skips shuts down immediately, and one that migrates slowly after the timeout', () => {
   const { at } = shutdownWith('migrate');
   const both = { v: 'running', w: 'running' } as const;
-  const whileMigrating = { planned: ['v'], migrations: [leaving] };
+  const whileMigrating = { plannedEvacuations: ['v'], migrations: [leaving] };
   assert.deepEqual([at(0, both), at(2, both)], ['', 'evacuate']);
-  assert.equal(at(3, both, { planned: 'planning' }), '');
+  assert.equal(at(3, both, { plannedEvacuations: 'planning' }), '');
   assert.equal(at(4, both, whileMigrating), 'pressButton w');
   assert.equal(at(99, { v: 'running' }, whileMigrating), '');
   assert.equal(at(100, { v: 'running' }, whileMigrating), 'endEvacuation, cancel out');
@@ -75,7 +81,9 @@ test('a VM that the evacuation skips shuts down immediately, and one that migrat
 
 test('an evacuation that stalls, for example without a quorum, is abandoned early', () => {
   const { at } = shutdownWith('migrate');
-  const steps = [2, 29, 30, 31].map((second) => at(second, { v: 'running' }, { planned: ['v'] }));
+  const steps = [2, 29, 30, 31].map((second) =>
+    at(second, { v: 'running' }, { plannedEvacuations: ['v'] }),
+  );
   assert.deepEqual(steps, ['evacuate', '', 'endEvacuation', 'pressButton v']);
 });
 

@@ -40,14 +40,17 @@ test('a failover continues after a preparation hook refuses, but not after anoth
 });
 
 test('a claim that may resume a frozen copy is proposed only after the preparation hook has accepted', () => {
-  const claim = (choice: ClaimRequest['choice'], ...inputs: ClaimInput[]): readonly string[] => {
+  const claim = (
+    choice: ClaimRequest['frozenCopyChoice'],
+    ...inputs: ClaimInput[]
+  ): readonly string[] => {
     const by = { type: 'migrated', migrationId: 'm', from: 'a' } as const;
     const entry = { ...(new Scene().log.get('v') ?? assert.fail()), by };
     const core = new Claim(
-      { vm: 'v', operator: 'ann', from: null, choice, untilUs: 10 },
+      { vm: 'v', operator: 'ann', from: null, frozenCopyChoice: choice, linkDownDeadlineUs: 10 },
       {
         self: 'a',
-        answers: () => false,
+        isHostReachable: () => false,
         entry: () => entry,
         history: () => null,
         guest: () => ({ migrationId: 'm' }),

@@ -1,19 +1,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
-import type { Ending } from '../../../src/ports/ownership/wanted.ts';
+import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
+import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
-import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
 import { type LoopInput, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
 import {
   isRestartWanted,
-  unfinishedStops,
-  waitingVms,
+  unfinishedStopWarnings,
+  vmsAwaitingRestart,
 } from '../../../src/protocols/vms/restart/wanted.ts';
 import { procedureFor } from '../../../src/protocols/vms/serve.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
@@ -23,11 +23,11 @@ import { BEGIN, DONE, Scene, SPEC, shown, steps, surveyed } from './scene.ts';
 
 const SECOND = 1_000_000;
 const UPGRADE = { type: 'upgrade', host: 'a', identity: 'a'.repeat(32) } as const;
-const DEFINITION = { type: 'put', host: 'a', key: `${DEFINITION_PREFIX}x` } as const;
+const DEFINITION = { type: 'put', host: 'a', key: `${VM_DEFINITION_PREFIX}x` } as const;
 const error = new DwcpError('ERR_DWCP_GUEST_FAILED', 'its image is locked');
 
 /** The VM x has autostart, and has ended. */
-function ended(ending: Ending, host = 'a', bootId = 'now'): Scene {
+function ended(ending: RunEnding, host = 'a', bootId = 'now'): Scene {
   const scene = Object.assign(new Scene(), { hasAutostart: true });
   scene.log.apply(UPGRADE);
   scene.log.apply({ ...DEFINITION, revision: 0, text: '{}' });
@@ -45,7 +45,7 @@ function run({ log }: Scene, host: string, boots = true, vm = 'x'): number {
 function report(
   { log }: Scene,
   epoch: number,
-  ending: Ending,
+  ending: RunEnding,
   host = 'a',
   bootId = 'now',
   vm = 'x',
@@ -56,7 +56,7 @@ function report(
 }
 
 const isWanted = ({ known }: Scene) => isRestartWanted('x', known);
-const waitsFor = ({ known }: Scene) => waitingVms(known, new Map())[0]?.waitsFor ?? '';
+const waitsFor = ({ known }: Scene) => vmsAwaitingRestart(known, new Map())[0]?.waitsFor ?? '';
 
 test('a VM restarts immediately after a crash, at the next boot after a host shutdown, and never after a stop', () => {
   const endings = [
@@ -114,18 +114,19 @@ test('a later run, a stop, a claim or removing the definition cancels a pending 
 test("under PBFT only a VM's own host may change its desired state", () => {
   const { log } = ended('crashed');
   const stop = { type: 'ended', vm: 'x', epoch: 1, ending: 'stopped', bootId: null } as const;
-  const by = (host: string) => log.wanted.apply({ ...stop, host }, log.histories.get('x'), false);
+  const by = (host: string) =>
+    log.wantedStates.apply({ ...stop, host }, log.histories.get('x'), false);
   assert.deepEqual([by('c'), by('a')], ['otherOwner', null]);
 });
 
 test('a stop is first recorded in the log, and also cancels a restart in progress', () => {
   const scene = ended('hostDown');
   const boot = { ...bootAction('x', SPEC, scene.known), isRestart: true } as const;
-  assert.equal(refusalToOpen('x', boot, scene.known), null);
+  assert.equal(refusalToStartProcess('x', boot, scene.known), null);
   const stop = procedureFor({ type: 'stop', vm: 'x', force: false }, scene.known);
   assert.deepEqual(steps(stop, BEGIN, DONE), ['catchUp', 'noteStop']);
   scene.pendingEnds.set('x', { host: 'a', epoch: 1, ending: 'stopped', bootId: null });
-  assert.match(refusalToOpen('x', boot, scene.known)?.message ?? '', /stopped/);
+  assert.match(refusalToStartProcess('x', boot, scene.known)?.message ?? '', /stopped/);
   assert.deepEqual(steps(stop, DONE, DONE), ['ended', 'unregister']);
 });
 
@@ -201,12 +202,12 @@ test('a drained host boots nothing, even if the drain came during the start', ()
     'catchUp',
     'ERR_DWCP_PLACEMENT',
   ]);
-  assert.match(refusalToOpen('x', boot, scene.known)?.hint ?? '', /dwcp host restore a/);
+  assert.match(refusalToStartProcess('x', boot, scene.known)?.hint ?? '', /dwcp host restore a/);
 });
 
 test('the log accepts desired states only once every host supports data format 4', () => {
   const log = new OwnershipMachine({ initialVoters: ['a', 'b'] });
-  const latest = nonceOf('0'.repeat(16), '1');
+  const latest = buildStartNonce('0'.repeat(16), '1');
   const older = latest.replace('.v4', '');
   const begin = (host: string, bootCount: number, nonce: string) =>
     log.apply({ type: 'begin', host, bootCount, nonce }).ok;
@@ -246,14 +247,14 @@ test('a VM that did not resume after its migration is reported by its destinatio
 test('a warning is raised for a guest that ignores a stop, but not for the next run of a stopped VM', () => {
   const scene = Object.assign(ended('stopped'), { processes: ['x'] });
   const { vm } = scene.log.apply({ type: 'register', vm: 'x', host: 'a' });
-  assert.deepEqual(unfinishedStops(scene.known), []);
+  assert.deepEqual(unfinishedStopWarnings(scene.known), []);
   assert.ok(report(scene, vm?.epoch ?? 0, 'stopped'));
-  assert.match(unfinishedStops(scene.known).join(), /^x was asked to stop but still runs/);
+  assert.match(unfinishedStopWarnings(scene.known).join(), /^x was asked to stop but still runs/);
 });
 
 test('a VM that is slow to start does not block other restarts, and is not started twice', () => {
   const scene = ended('hostDown');
-  scene.log.apply({ ...DEFINITION, key: `${DEFINITION_PREFIX}y`, revision: 0, text: '{}' });
+  scene.log.apply({ ...DEFINITION, key: `${VM_DEFINITION_PREFIX}y`, revision: 0, text: '{}' });
   assert.ok(report(scene, run(scene, 'a', true, 'y'), 'hostDown', 'a', 'now', 'y'));
   const loop = new RestartLoop(scene.known, 0);
   const started = (input: LoopInput): string =>

@@ -1,7 +1,7 @@
 /** What host a knows, for tests of the cores: b owns the defined VMs v and w. */
 
 import assert from 'node:assert/strict';
-import { definedDisks } from '../../../src/actors/definitions/defined-disks.ts';
+import { writtenDisksOfSpec } from '../../../src/actors/definitions/defined-disks.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { RunEnd } from '../../../src/ports/ownership/wanted.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
@@ -68,13 +68,13 @@ export class Scene {
     hasAutostart: () => this.hasAutostart,
     canFailOver: () => this.canFailOver,
     bootId: 'now',
-    pendingEnds: () => this.pendingEnds,
-    isOpening: () => false,
+    unloggedRunEnds: () => this.pendingEnds,
+    isStartingOrAdopting: () => false,
     isMigrating: () => false,
     hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
     specOf: (vm) => this.domains.get(vm)?.spec ?? null,
-    disksOf: definedDisks,
+    disksOf: writtenDisksOfSpec,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
     bootVersion: () => '',
     bootSpec: (_, host) =>

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { VmInput, VmRequest } from '../../../src/protocols/vms/procedure.ts';
-import { procedureFor, refusalOfPeer } from '../../../src/protocols/vms/serve.ts';
+import { procedureFor, untrustedPeerRefusal } from '../../../src/protocols/vms/serve.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import { ADMITTED, BEGIN, DONE, Scene, shown, steps, surveyed } from './scene.ts';
@@ -108,7 +108,7 @@ it('under PBFT a host serves only those peer requests that it can verify itself'
     { type: 'vouch', vm: 'v', heir: 'c' },
   ];
   const { known } = Object.assign(new Scene(), { engine: 'pbft' });
-  const served = requests.filter((request) => refusalOfPeer(request, known) === null);
+  const served = requests.filter((request) => untrustedPeerRefusal(request, known) === null);
   assert.deepEqual(
     served.map(({ type }) => type),
     ['inherit', 'vouch'],
@@ -117,6 +117,6 @@ it('under PBFT a host serves only those peer requests that it can verify itself'
 
 it('under PBFT an owner that is not running the VM reports how to unregister it', () => {
   const { known } = Object.assign(new Scene(), { engine: 'pbft' });
-  const refusal = refusalOfPeer({ type: 'giveUp', vm: 'v' }, known);
+  const refusal = untrustedPeerRefusal({ type: 'giveUp', vm: 'v' }, known);
   assert.match(refusal?.hint ?? '', /dwcp vm stop v --already-off/);
 });

@@ -11,8 +11,8 @@ type Bug = readonly [rule: string, code: string, mistake?: string];
 
 /** By the file of the rules, and a module of `src/` that it imports. */
 const BUGS: Record<string, readonly Bug[]> = {
-  'fencing protocols/vms/fence': [
-    ['fencing-waits', 'dueUs: this.#afterPause()', 'dueUs: 0'],
+  'fencing protocols/vms/host-fencer': [
+    ['fencing-waits', 'fencingDueUs: this.#nextAttemptUs()', 'fencingDueUs: 0'],
     ['fencing-spares', 'cluster?.isOutvoted'],
     ['a-return-ends-fencing', 'log().bootOf(host)?.bootCount !== bootCount'],
     ['only-success-is-proof', 'if (!outcome.ok)', 'if (false)'],
@@ -20,15 +20,15 @@ const BUGS: Record<string, readonly Bug[]> = {
   ],
   'failover protocols/vms/takeover': [
     ['a-takeover-keeps-its-order', 'timeoutMs: null', 'timeoutMs: 1'],
-    ['a-takeover-looks-again', 'hasReturned(this.#proof, known)'],
-    ['a-takeover-needs-its-proof', 'trustsPeers(this.known)', 'true'],
+    ['a-takeover-looks-again', 'hasOwnerRestarted(this.#fenceProof, knowledge)'],
+    ['a-takeover-needs-its-proof', 'trustsPeers(this.knowledge)', 'true'],
   ],
   'failover protocols/vms/failover': [['a-failover-picks-a-fit-host', 'refusal !== null']],
   'failover protocols/vms/failover-queue': [
-    ['only-the-leader-fails-over', 'this.#known.group().leader !== this.#known.self'],
+    ['only-the-leader-fails-over', 'this.#knowledge.group().leader !== this.#knowledge.self'],
   ],
   'claims protocols/vms/claim': [
-    ['a-claim-needs-a-silent-owner', 'entry.epoch !== this.#entry?.epoch'],
+    ['a-claim-needs-a-silent-owner', 'entry.epoch !== this.#ownershipAtRequest?.epoch'],
     ['a-second-claim-names-its-host', 'host === entry.owner ||', 'true ||'],
     ['a-claim-revives-no-old-copy', 'pid !== undefined'],
     ['a-doubtful-copy-waits', '|| hasRunElsewhere', ''],
@@ -43,14 +43,14 @@ const BUGS: Record<string, readonly Bug[]> = {
     ['a-boot-needs-proof-of-off', 'history?.ranEpoch === entry.epoch'],
   ],
   'starts protocols/vms/boot': [
-    ['a-boot-looks-again', 'known.bootVersion(vm) === version', 'true'],
+    ['a-boot-looks-again', 'knowledge.bootVersion(vm) === version', 'true'],
   ],
   'starts protocols/vms/stop': [['a-start-sees-every-copy', 'refusal === null', 'true']],
-  'starts protocols/vms/serve': [['a-request-binds-one-run', 'meant < epoch']],
+  'starts protocols/vms/serve': [['a-request-binds-one-run', 'intendedEpoch < epoch']],
   'starts protocols/vms/restart/loop': [
-    ['only-wanted-vms-restart', '!known.hasProcess(vm)', 'true'],
-    ['one-host-restarts', '&& isFree', ''],
-    ['a-crash-loop-ends', 'crashes >= CRASHES_MAX'],
+    ['only-wanted-vms-restart', '!knowledge.hasProcess(vm)', 'true'],
+    ['one-host-restarts', '&& hasNoDeadOwner', ''],
+    ['a-crash-loop-ends', 'crashes >= CRASHES_PER_WINDOW_MAX'],
   ],
   'images protocols/vmm/disks/records': [
     ['marks-follow-the-image', "state !== 'here'", "state === 'arriving'"],
@@ -70,8 +70,8 @@ const BUGS: Record<string, readonly Bug[]> = {
       'begin(proposal.plan,',
       "begin({ ...proposal.plan, goal: { type: 'evacuate' } },",
     ],
-    ['a-plan-runs-once', 'proposal.untilUs < nowUs'],
-    ['a-plan-believes-only-the-source', 'move?.from !== from'],
+    ['a-plan-runs-once', 'proposal.expiresAtUs < nowUs'],
+    ['a-plan-believes-only-the-source', 'migration?.from !== from'],
     [
       'a-plan-outlasts-silent-hosts',
       "'beat', nowUs, cluster",
@@ -85,9 +85,9 @@ const BUGS: Record<string, readonly Bug[]> = {
   'voters protocols/raft/configuration/reconfiguration': [
     ['a-leader-keeps-a-live-quorum', '!hasMajority([...voters, number], isAlive)'],
   ],
-  'voters actors/era/motions': [['a-motion-keeps-a-live-quorum', 'isReached(removes.host)']],
+  'voters actors/era/proposals': [['a-motion-keeps-a-live-quorum', 'isReachable(removes.host)']],
   'voters protocols/consensus/hand-over': [
-    ['a-new-era-needs-signatures', "&& regime.engine === 'raft'", ''],
+    ['a-new-era-needs-signatures', "&& eraConfiguration.engine === 'raft'", ''],
   ],
   'voters protocols/consensus/departure': [
     ['a-vote-is-neither-lost-nor-forgotten', "vote === 'none'", 'true'],

@@ -40,10 +40,10 @@ const BUGS: Record<string, Bug> = {
     log.histories.onOwnerChanged = () => {};
   },
   'a-stop-outranks-a-failover': ({ log }) => {
-    log.wanted.recordClaim = (vm) => log.wanted.forget(vm);
+    log.wantedStates.recordClaim = (vm) => log.wantedStates.forget(vm);
   },
   'an-end-belongs-to-its-run': ({ log }) => {
-    log.wanted.recordRun = () => {};
+    log.wantedStates.recordRun = () => {};
   },
   'pbft-words-are-used-once': ({ log }) => {
     log.attestations.forget = () => {};

@@ -8,7 +8,7 @@ import { SimQemuProcess } from '../../../sim/hypervisor/qemu/process.ts';
 import { simulate } from '../../../sim/index.ts';
 import { migrationScenario } from '../../../sim/scenarios/migration.ts';
 import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
-import { RunState } from '../../../src/protocols/qemu/source/run-state.ts';
+import { RunStateTracker } from '../../../src/protocols/qemu/source/run-state.ts';
 import { StreamSource } from '../../../src/protocols/qemu/source/stream.ts';
 import { execute } from '../../../src/protocols/vmm/machine.ts';
 import { DwcpError, failed } from '../../../src/util/errors.ts';
@@ -71,13 +71,15 @@ test('a VM that a dead agent left paused does not stay paused through the next m
 
 test('the checkers catch an agent that treats a QMP time-out as a refusal and leaves a VM paused', () => {
   const refusal = failed(new DwcpError('ERR_DWCP_QMP', 'no answer'));
-  const impatient = (step: RunState['step']): RunState['step'] =>
-    function (this: RunState, input) {
+  const impatient = (step: RunStateTracker['step']): RunStateTracker['step'] =>
+    function (this: RunStateTracker, input) {
       const hasFailed = input.type === 'answer' && !input.outcome.ok;
       return step.call(this, hasFailed ? { ...input, outcome: refusal } : input);
     };
   const hunt = { checker: 'progress', pattern: /runs nowhere/, seeds: SEEDS, run };
-  planted(RunState.prototype, 'step', impatient, () => silentAt('stop', () => assertFound(hunt)));
+  planted(RunStateTracker.prototype, 'step', impatient, () =>
+    silentAt('stop', () => assertFound(hunt)),
+  );
 });
 
 test("the checkers catch sampling that fills an unresponsive QEMU's command queue", () => {

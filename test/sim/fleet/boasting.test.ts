@@ -4,8 +4,8 @@ import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import type { Protocol } from '../../../src/actors/protocols.ts';
 import { Group } from '../agent-group.ts';
 
-const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ prefix, spawn }) => ({
-  prefix,
+const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ routePrefix, spawn }) => ({
+  routePrefix,
   spawn: (host, dependencies) =>
     spawn(host, {
       ...dependencies,

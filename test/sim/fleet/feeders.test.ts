@@ -5,15 +5,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { feedersOf } from '../../../src/protocols/membership/feeders.ts';
-import { logSources } from '../../../src/protocols/membership/log-sources.ts';
-import { Rings } from '../../../src/protocols/membership/rings.ts';
+import { chooseLogSources } from '../../../src/protocols/membership/log-sources.ts';
+import { GossipRings } from '../../../src/protocols/membership/rings.ts';
 
 const peers = Array.from({ length: 1_000 }, (_, at) => `h${at}`);
 const [voters, others] = [peers.slice(0, 3), peers.slice(3)];
-const rings = new Rings(peers);
+const rings = new GossipRings(peers);
 const tree = others.map((self) => ({
   self,
-  feeders: feedersOf(self, { voters, others, fanOutMax: 32 }),
+  feeders: feedersOf(self, { voters, nonVoters: others, fanOutMax: 32 }),
 }));
 
 function mostLinks(dead: readonly string[]): number {
@@ -22,7 +22,7 @@ function mostLinks(dead: readonly string[]): number {
   const link = (a: string, b: string) => a !== b && links.get(a)?.add(b) && links.get(b)?.add(a);
   for (const a of voters) for (const b of voters) link(a, b);
   for (const host of tree) {
-    for (const source of logSources({ ...host, voters, peers, isDown, leaderlessUs: 0 }))
+    for (const source of chooseLogSources({ ...host, voters, peers, isDown, leaderlessUs: 0 }))
       link(host.self, source);
   }
   return Math.max(...[...links.values()].map(({ size }) => size));

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { feedersOf } from '../../../src/protocols/membership/feeders.ts';
-import { Rings } from '../../../src/protocols/membership/rings.ts';
+import { GossipRings } from '../../../src/protocols/membership/rings.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
 
@@ -17,7 +17,7 @@ const NAMES = [...'abcdefghijklmnopqr'];
 const VOTERS = ['h', 'i', 'j'];
 const OTHERS = NAMES.filter((name) => !VOTERS.includes(name));
 const FED_MAX = 3;
-const rings = new Rings(NAMES);
+const rings = new GossipRings(NAMES);
 const group = new Group(NAMES, VOTERS, OTHERS, {
   meshHostsMax: FED_MAX,
   streams: 1,
@@ -33,7 +33,7 @@ const hasLeader = (name: string) =>
 
 function feederOf(name: string): string | undefined {
   if (VOTERS.includes(name)) return undefined;
-  return feedersOf(name, { voters: VOTERS, others: OTHERS, fanOutMax: FED_MAX })[0];
+  return feedersOf(name, { voters: VOTERS, nonVoters: OTHERS, fanOutMax: FED_MAX })[0];
 }
 
 /** True if the host follows the log, and has only the links that docs/internals/links.md lists. */

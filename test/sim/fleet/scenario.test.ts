@@ -11,7 +11,7 @@ import { Membership } from '../../../src/protocols/membership/membership.ts';
 import type {
   MembershipEffect,
   MembershipInput,
-  Statement,
+  MemberUpdate,
 } from '../../../src/protocols/membership/types.ts';
 import { assertFound, planted } from '../planted.ts';
 
@@ -19,7 +19,7 @@ const HOSTS = 12;
 
 /** A Membership that ignores the statements for which `keeps` returns false. */
 function forgetful(
-  keeps: (statement: Statement, self: string) => boolean,
+  keeps: (statement: MemberUpdate, self: string) => boolean,
 ): new (
   options: ConstructorParameters<typeof Membership>[0],
 ) => Membership {

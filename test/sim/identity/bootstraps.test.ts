@@ -19,7 +19,7 @@ function running(...given: ConstructorParameters<typeof WatchedCluster>): Watche
 }
 
 function refuses({ group }: WatchedCluster, host: string, peer: string): boolean {
-  const problem = group.runs(host) ? group.node(host).view.problems.get(peer) : undefined;
+  const problem = group.runs(host) ? group.node(host).view.linkProblemByPeer.get(peer) : undefined;
   return problem?.message.includes('two different clusters') === true;
 }
 
@@ -28,7 +28,9 @@ describe('a new cluster', () => {
     const cluster = new WatchedCluster(THREE);
     cluster.group.until(() => cluster.group.runs('a'), 'a runs');
     const upgraded: boolean[] = [];
-    cluster.log('a').listeners.push(() => upgraded.push(cluster.log('a').machine.isUpgraded));
+    cluster
+      .log('a')
+      .ownershipListeners.push(() => upgraded.push(cluster.log('a').machine.isUpgraded));
     assert.equal(cluster.register('a', 'vm1'), 'done');
     assert.deepEqual(upgraded, [true]);
   });

@@ -25,7 +25,7 @@ export class WatchedCluster {
     voters: readonly string[] = hosts,
   ) {
     const spy: Protocol = {
-      prefix: 'spy',
+      routePrefix: 'spy',
       spawn: (_, { self, applied }) => {
         assert.ok(applied instanceof AppliedLog);
         this.#logs.set(self, applied);

@@ -23,7 +23,7 @@ import { HostDomains } from '../../../src/actors/vms/domains/domains.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
 import { DomainOrphans } from '../../../src/hypervisors/libvirt/orphans.ts';
 import { element, formatXml } from '../../../src/protocols/libvirt/xml.ts';
-import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
+import { AdmitDomainStart } from '../../../src/protocols/vms/domains/admit.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { withNestedGuests } from '../nested-guests.ts';
@@ -122,7 +122,10 @@ describe('a libvirt domain in the operations scenario', () => {
       virshStart(site, vm, other);
       yield* op.sleep(1);
     };
-    const admit = Admit.prototype as unknown as { advance(): unknown; succeed(): unknown };
+    const admit = AdmitDomainStart.prototype as unknown as {
+      advance(): unknown;
+      succeed(): unknown;
+    };
     proves(story, /^host\/owner-first: /, [admit, 'advance', () => admit.succeed]);
   });
 

@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import { EndReports } from '../../../src/actors/node/custody/end-reports.ts';
-import type { Ending } from '../../../src/ports/ownership/wanted.ts';
+import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
 import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 
 function firstViolation(): string {
@@ -34,7 +34,7 @@ for (const [truth, lie, finding] of [
     mock.method(
       EndReports.prototype,
       'add',
-      function (this: EndReports, vm: string, epoch: number, ending: Ending, done?: () => void) {
+      function (this: EndReports, vm: string, epoch: number, ending: RunEnding, done?: () => void) {
         add.call(this, vm, epoch, ending === truth ? lie : ending, done);
       },
     );

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { FENCING_COMMAND } from '../../../bench/libvirt/cluster/fencing.ts';
 import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
-import { checkout } from '../../../src/system/checkout.ts';
+import { checkout } from '../../../src/util/checkout.ts';
 import { HostSoak } from './host-soak.ts';
 import { HOSTS, type Step, sparedHost, stepsOf } from './schedule.ts';
 import { judgeGrowth, type Sample } from './usage.ts';

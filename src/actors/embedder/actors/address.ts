@@ -5,30 +5,30 @@ import { guestName, nodeId } from '../../../util/input/name.ts';
 import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import { collectionName } from '../documents/arguments.ts';
-import { runningTerms } from '../elections/term.ts';
+import { activeTermCheckByLog } from '../elections/term.ts';
 
-export type Resolution =
+export type RoleResolution =
   | { readonly host: string }
   /** Why no host is known yet. The message waits. */
-  | { readonly waits: string }
+  | { readonly waitReason: string }
   | { readonly refusal: Refusal };
 
-type Log = ProtocolDependencies['applied']['machine'];
+type ReplicatedState = ProtocolDependencies['applied']['machine'];
 
-interface Resolver {
+interface RoleResolver {
   readonly name: Validator<string>;
   /** As in `the owner of "web"`. */
   readonly noun: string;
-  readonly resolve: (name: string, log: Log) => Resolution;
+  readonly resolve: (name: string, log: ReplicatedState) => RoleResolution;
 }
 
-const RESOLVERS: Readonly<Record<string, Resolver>> = {
+const ROLE_RESOLVERS: Readonly<Record<string, RoleResolver>> = {
   ownerOf: {
     name: guestName,
     noun: 'owner',
     resolve: (vm, log) => {
       const host = log.get(vm)?.owner;
-      return host === undefined ? { refusal: NO_VM } : { host };
+      return host === undefined ? { refusal: UNKNOWN_VM_REFUSAL } : { host };
     },
   },
   holderOf: {
@@ -36,18 +36,21 @@ const RESOLVERS: Readonly<Record<string, Resolver>> = {
     noun: 'holder',
     resolve: (name, log) => {
       const host = log.leases.holderOf(name);
-      return host === null ? { waits: 'no host holds it' } : { host };
+      return host === null ? { waitReason: 'no host holds it' } : { host };
     },
   },
 };
 
-const NO_VM = refusal(
+const UNKNOWN_VM_REFUSAL = refusal(
   'ERR_DWCP_GUEST_UNKNOWN',
   'no host owns a VM of that name: it is stopped, or does not exist',
 );
-const NO_ROLE = refusal('ERR_DWCP_FEATURE', 'that host does not know this kind of address');
+const UNKNOWN_ROLE_REFUSAL = refusal(
+  'ERR_DWCP_FEATURE',
+  'that host does not know this kind of address',
+);
 
-const oneRole: Validator<readonly [string, Resolver, unknown]> = {
+const roleAddressValidator: Validator<readonly [string, RoleResolver, unknown]> = {
   allowed: 'the name of a host, { ownerOf: vm } or { holderOf: name }',
   read: (value) => {
     const [first, ...others] = Object.entries(record.read(value) ?? {});
@@ -60,7 +63,7 @@ const oneRole: Validator<readonly [string, Resolver, unknown]> = {
 export function acceptAddress(actor: string, address: unknown): string | Role {
   const what = `the host of actor "${actor}"`;
   if (record.read(address) === null) return validateInput(nodeId, what, address);
-  const [kind, resolver, name] = validateInput(oneRole, what, address);
+  const [kind, resolver, name] = validateInput(roleAddressValidator, what, address);
   return { kind, name: validateInput(resolver.name, `${kind} of actor "${actor}"`, name) };
 }
 
@@ -69,24 +72,24 @@ export function describeAddress(address: string | Role): string {
   return `the ${resolverOf(address.kind)?.noun} of "${address.name}"`;
 }
 
-export function resolve(
+export function resolveRole(
   { kind, name }: Role,
   { ownership, applied }: Pick<ProtocolDependencies, 'ownership' | 'applied'>,
-): Resolution {
+): RoleResolution {
   // While the log is being replayed, it names hosts that had the role long ago.
   if (ownership.hasCaughtUp?.() === false)
-    return { waits: "this host has not caught up with the cluster's log" };
-  return resolverOf(kind)?.resolve(name, applied.machine) ?? { refusal: NO_ROLE };
+    return { waitReason: "this host has not caught up with the cluster's log" };
+  return resolverOf(kind)?.resolve(name, applied.machine) ?? { refusal: UNKNOWN_ROLE_REFUSAL };
 }
 
 /** The log names a holder before its callback has begun, and after its signal is aborted. */
-export function isReadyFor(
+export function isReadyToServeRole(
   { kind, name }: Role,
   { applied }: Pick<ProtocolDependencies, 'applied'>,
 ): boolean {
-  return kind !== 'holderOf' || runningTerms.get(applied)?.(name) === true;
+  return kind !== 'holderOf' || activeTermCheckByLog.get(applied)?.(name) === true;
 }
 
-function resolverOf(kind: string): Resolver | undefined {
-  return Object.hasOwn(RESOLVERS, kind) ? RESOLVERS[kind] : undefined;
+function resolverOf(kind: string): RoleResolver | undefined {
+  return Object.hasOwn(ROLE_RESOLVERS, kind) ? ROLE_RESOLVERS[kind] : undefined;
 }

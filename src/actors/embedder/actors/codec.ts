@@ -12,7 +12,7 @@ export function encode<T>(type: MessageType<T>, value: T, what: string): Uint8Ar
     bytes = type.encode(value).finish();
     if (!(bytes instanceof Uint8Array)) throw new Error('encode().finish() returned no bytes');
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `${what} is invalid: ${textOf(cause)}`, {
+    throw new DwcpError('ERR_DWCP_USAGE', `${what} is invalid: ${describeThrown(cause)}`, {
       cause,
       hint: "It must match the actor's protobuf type.",
     });
@@ -34,7 +34,7 @@ export function decode<T>(type: MessageType<T>, bytes: Uint8Array): Decoded<T> {
     verify(type, value);
     return { value };
   } catch (error) {
-    return { problem: textOf(error) };
+    return { problem: describeThrown(error) };
   }
 }
 
@@ -44,7 +44,7 @@ function verify<T>(type: MessageType<T>, value: T): void {
 }
 
 /** Describes anything that can be thrown, without throwing itself. */
-export function textOf(thrown: unknown): string {
+export function describeThrown(thrown: unknown): string {
   try {
     return thrown instanceof Error ? String(thrown.message) : formatValue(thrown);
   } catch {

@@ -1,6 +1,6 @@
 /** Checks the actors that the embedder defines or addresses, which may come from plain JavaScript. */
 import type { ActorDefinition, ActorType } from '../../../api.ts';
-import { NAME_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
+import { ACTOR_NAME_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import {
   callable,
@@ -14,10 +14,10 @@ export type AnyActorType = ActorType<unknown, unknown>;
 export type AnyActor = ActorDefinition<unknown, unknown, unknown>;
 
 const actorName: Validator<string> = {
-  allowed: `1 to ${NAME_LENGTH_MAX} characters without control characters, such as "rebalancer"`,
+  allowed: `1 to ${ACTOR_NAME_LENGTH_MAX} characters without control characters, such as "rebalancer"`,
   read: (value) => {
     const isText = typeof value === 'string' && /^[^\p{Cc}\p{Cs}]+$/u.test(value);
-    return isText && value.length <= NAME_LENGTH_MAX ? value : null;
+    return isText && value.length <= ACTOR_NAME_LENGTH_MAX ? value : null;
   },
 };
 
@@ -33,13 +33,13 @@ const messageType: Validator<unknown> = {
 export function defineActor<State, Message, Reply = void>(
   definition: ActorDefinition<State, Message, Reply>,
 ): ActorDefinition<State, Message, Reply> {
-  checkType(definition);
+  checkActorType(definition);
   validateInput(callable, `initialState of actor "${definition.name}"`, definition.initialState);
   validateInput(callable, `behavior of actor "${definition.name}"`, definition.behavior);
   return definition;
 }
 
-export function checkType(type: AnyActorType): void {
+export function checkActorType(type: AnyActorType): void {
   validateInput(record, 'an actor', type);
   const name = validateInput(actorName, 'the name of an actor', type.name);
   validateInput(messageType, `message of actor "${name}"`, type.message);

@@ -1,20 +1,20 @@
 /** Routes encoded messages between the embedder's callers, this host's actors and the peers. */
-import { NO_HOST } from '../../../protocols/messaging/channel.ts';
+import { UNKNOWN_PEER_REFUSAL } from '../../../protocols/messaging/channel.ts';
 import { refusal } from '../../../protocols/messaging/refusal.ts';
 import {
   type Answer,
+  type MessageHeader,
   QUEUE_LENGTH_MAX,
   type Role,
-  type Subject,
-  TELL,
+  TELL_ASK_ID,
 } from '../../../protocols/messaging/types.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import type { ActorHost, ActorRef, TellResult } from '../../host/system.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
-import { isReadyFor, resolve } from './address.ts';
+import { isReadyToServeRole, resolveRole } from './address.ts';
 import type { AnyActor } from './define.ts';
-import { TellFaults } from './faults.ts';
+import { RefusedTellReporter } from './faults.ts';
 import type { Delivery } from './instance.ts';
 import { OpenAsks } from './open-asks.ts';
 import { Peer } from './peer.ts';
@@ -25,11 +25,14 @@ import { Supervisor } from './supervisor.ts';
 /** The way to the actors of one host. */
 interface Route {
   readonly asks: OpenAsks;
-  send(subject: Subject, payload: Uint8Array): void;
+  send(subject: MessageHeader, payload: Uint8Array): void;
 }
 
-const NO_ACTOR = refusal('ERR_DWCP_NO_HANDLER', 'that host runs no such actor');
-const TOO_MANY = refusal('ERR_DWCP_LIMIT', `${QUEUE_LENGTH_MAX} asks to that host are unanswered`);
+const NO_ACTOR_REFUSAL = refusal('ERR_DWCP_NO_HANDLER', 'that host runs no such actor');
+const TOO_MANY_ASKS_REFUSAL = refusal(
+  'ERR_DWCP_LIMIT',
+  `${QUEUE_LENGTH_MAX} asks to that host are unanswered`,
+);
 
 /**
  * The router calls it directly instead of through a mailbox, which could drop a frame. It runs none
@@ -40,10 +43,10 @@ export class Exchange implements ActorRef<PeerEvent> {
   readonly incarnation: number;
   readonly scheduler: Scheduler;
   readonly supervisors: ReadonlyMap<string, Supervisor>;
-  readonly roles: RoleMail;
+  readonly roleMail: RoleMail;
   readonly #dependencies: ProtocolDependencies;
-  readonly #faults: TellFaults;
-  readonly #local: Route;
+  readonly #tellFaults: RefusedTellReporter;
+  readonly #localRoute: Route;
   readonly #peers = new Map<string, Peer>();
 
   constructor(
@@ -66,43 +69,43 @@ export class Exchange implements ActorRef<PeerEvent> {
       ]),
     );
     this.#dependencies = dependencies;
-    this.#faults = new TellFaults(scheduler, report);
-    this.#local = {
+    this.#tellFaults = new RefusedTellReporter(scheduler, report);
+    this.#localRoute = {
       asks: this.#asksTo(dependencies.self),
       send: (subject, payload) => this.#deliver(subject, this.fromSelf(subject, payload)),
     };
-    this.roles = new RoleMail({
+    this.roleMail = new RoleMail({
       scheduler,
-      resolve: (role) => resolve(role, dependencies),
+      resolve: (role) => resolveRole(role, dependencies),
       awaitsLink: (to) => this.#awaitsLink(to),
       send: (to, { actor, payload, role, isTell }, onAnswer) =>
         this.ask(to, { actor, role: { ...role, isTell } }, payload, onAnswer),
     });
-    dependencies.applied.entryListeners.push(() => this.roles.retry());
+    dependencies.applied.entryListeners.push(() => this.roleMail.retry());
   }
 
   tell(event: PeerEvent): TellResult {
     this.#peer(event.peer).receive(event);
-    if (event.type === 'linkUp') this.roles.retry();
+    if (event.type === 'linkUp') this.roleMail.retry();
     return 'accepted';
   }
 
   send(host: string | Role, actor: string, payload: Uint8Array): void {
     if (typeof host !== 'string') {
       const onAnswer = (answer: Answer, to: string): void => {
-        if (!(answer instanceof Uint8Array)) this.#faults.report(actor, to, answer);
+        if (!(answer instanceof Uint8Array)) this.#tellFaults.report(actor, to, answer);
       };
-      return this.roles.send({ role: host, actor, payload, isTell: true, onAnswer });
+      return this.roleMail.send({ role: host, actor, payload, isTell: true, onAnswer });
     }
     const route = this.#routeTo(host);
-    if (route === null) this.#faults.report(actor, host, NO_HOST);
-    else route.send({ actor, ask: TELL }, payload);
+    if (route === null) this.#tellFaults.report(actor, host, UNKNOWN_PEER_REFUSAL);
+    else route.send({ actor, ask: TELL_ASK_ID }, payload);
   }
 
   /** Calls `onAnswer` once, unless the returned function is called first. */
   ask(
     host: string,
-    subject: Omit<Subject, 'ask'>,
+    subject: Omit<MessageHeader, 'ask'>,
     payload: Uint8Array,
     onAnswer: (answer: Answer) => void,
   ): () => void {
@@ -114,33 +117,33 @@ export class Exchange implements ActorRef<PeerEvent> {
     const route = this.#routeTo(host);
     const ask = route?.asks.open(settle) ?? null;
     if (route === null || ask === null) {
-      settle(route === null ? NO_HOST : TOO_MANY);
+      settle(route === null ? UNKNOWN_PEER_REFUSAL : TOO_MANY_ASKS_REFUSAL);
       return () => {};
     }
     route.send({ ...subject, ask }, payload);
     return () => route.asks.forget(ask);
   }
 
-  fromSelf(subject: Subject, payload: Uint8Array): Delivery {
-    const answer = (reply: Answer): void => this.#local.asks.onAnswer(subject, reply);
-    return { from: this.#dependencies.self, payload, isAsk: subject.ask !== TELL, answer };
+  fromSelf(subject: MessageHeader, payload: Uint8Array): Delivery {
+    const answer = (reply: Answer): void => this.#localRoute.asks.onAnswer(subject, reply);
+    return { from: this.#dependencies.self, payload, isAsk: subject.ask !== TELL_ASK_ID, answer };
   }
 
-  #deliver({ actor, role }: Subject, delivery: Delivery): void {
+  #deliver({ actor, role }: MessageHeader, delivery: Delivery): void {
     const supervisor = this.supervisors.get(actor);
-    if (supervisor === undefined) return delivery.answer(NO_ACTOR);
+    if (supervisor === undefined) return delivery.answer(NO_ACTOR_REFUSAL);
     if (role === undefined) return supervisor.deliver(delivery);
     // The role may pass to another host while the message is in the mailbox.
     const admit = (): boolean => {
-      const resolution = resolve(role, this.#dependencies);
-      const isHere =
+      const resolution = resolveRole(role, this.#dependencies);
+      const holdsRole =
         'host' in resolution &&
         resolution.host === this.#dependencies.self &&
-        isReadyFor(role, this.#dependencies);
-      if (!isHere) delivery.answer(NOT_ROLE_HOLDER_REFUSAL);
+        isReadyToServeRole(role, this.#dependencies);
+      if (!holdsRole) delivery.answer(NOT_ROLE_HOLDER_REFUSAL);
       // Deferred, so that the refusal of a tell that cannot be decoded comes first.
       else if (role.isTell) this.scheduler.defer(() => delivery.answer(new Uint8Array()));
-      return isHere;
+      return holdsRole;
     };
     supervisor.deliver({ ...delivery, isAsk: !role.isTell, admit });
   }
@@ -154,7 +157,7 @@ export class Exchange implements ActorRef<PeerEvent> {
 
   #routeTo(host: string): Route | null {
     const { self, group } = this.#dependencies;
-    if (host === self) return this.#local;
+    if (host === self) return this.#localRoute;
     return group.mayBeMember(host) ? this.#peer(host) : null;
   }
 
@@ -174,6 +177,6 @@ export class Exchange implements ActorRef<PeerEvent> {
   }
 
   #asksTo(host: string): OpenAsks {
-    return new OpenAsks((actor, refused) => this.#faults.report(actor, host, refused));
+    return new OpenAsks((actor, refused) => this.#tellFaults.report(actor, host, refused));
   }
 }

@@ -1,21 +1,21 @@
 /** `node.actor`: checks and encodes what the embedder sends, and turns answers into promises. */
 import type { ActorHandle, ActorType, DwcpNode } from '../../../api.ts';
 import { refusal, refusalError } from '../../../protocols/messaging/refusal.ts';
-import { type Answer, type Role, TELL } from '../../../protocols/messaging/types.ts';
+import { type Answer, type Role, TELL_ASK_ID } from '../../../protocols/messaging/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
-import type { CallOptions, OpenCalls } from '../../../util/open-calls.ts';
+import type { CallOptions, PendingCalls } from '../../../util/open-calls.ts';
 import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import { startupGates } from '../startup-gate.ts';
-import { Succession } from '../succession.ts';
+import { ActorRestartTracker } from '../succession.ts';
 import { acceptAddress, describeAddress } from './address.ts';
 import { decode, encode } from './codec.ts';
-import { type AnyActor, checkActors, checkType } from './define.ts';
+import { type AnyActor, checkActors, checkActorType } from './define.ts';
 import { Exchange } from './exchange.ts';
-import { PREFIX } from './peer.ts';
+import { ACTORS_PATH_PREFIX } from './peer.ts';
 import type { RoleMessage } from './role-mail.ts';
 import type { Scheduler } from './scheduler.ts';
 
@@ -23,7 +23,7 @@ const ASK_TIMEOUT_MS = 30_000;
 
 export class EmbedderActors {
   readonly protocols: readonly Protocol[];
-  readonly succession: Succession = new Succession();
+  readonly succession: ActorRestartTracker = new ActorRestartTracker();
   readonly #definitions: readonly AnyActor[];
   #exchange: Exchange | null = null;
 
@@ -39,7 +39,7 @@ export class EmbedderActors {
       onSpawned?.(dependencies, this.#exchange.scheduler);
       return this.#exchange;
     };
-    this.protocols = [{ prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn }];
+    this.protocols = [{ routePrefix: ACTORS_PATH_PREFIX, feature: EMBEDDER_FEATURE, spawn }];
   }
 
   stop(): void {
@@ -50,34 +50,34 @@ export class EmbedderActors {
     const exchange = this.#exchange;
     assert(exchange !== null, "the embedder's protocols have been spawned");
     for (const definition of this.#definitions) {
-      const subject = { actor: definition.name, ask: TELL };
+      const subject = { actor: definition.name, ask: TELL_ASK_ID };
       exchange.supervisors.get(definition.name)?.start({
         node,
         onException,
         succession: this.succession,
-        send: (host, message) => handleOf(exchange, calls, definition, host).tell(message),
-        fromSelf: (payload) => exchange.fromSelf(subject, payload),
+        send: (host, message) => createActorHandle(exchange, calls, definition, host).tell(message),
+        createLocalDelivery: (payload) => exchange.fromSelf(subject, payload),
       });
     }
     if (this.#definitions.length > 0) {
       // Jobs run in order, so this one follows every `initialState`.
-      const release = startupGates.get(node)?.hold();
+      const releaseGate = startupGates.get(node)?.hold();
       const runOnce = (): boolean => {
-        release?.();
+        releaseGate?.();
         return false;
       };
       exchange.scheduler.schedule({ runOnce });
     }
     return (type, host = node.id) => {
-      checkType(type);
-      return handleOf(exchange, calls, type, host);
+      checkActorType(type);
+      return createActorHandle(exchange, calls, type, host);
     };
   }
 }
 
-function handleOf<Message, Reply>(
+function createActorHandle<Message, Reply>(
   exchange: Exchange,
-  calls: OpenCalls,
+  calls: PendingCalls,
   type: ActorType<Message, Reply>,
   address: unknown,
 ): ActorHandle<Message, Reply> {
@@ -95,44 +95,54 @@ function handleOf<Message, Reply>(
     },
     async ask(message, options) {
       const payload = encode(type.message, message, what);
-      const accepted = acceptCallOptions(options, ASK_TIMEOUT_MS);
-      if (typeof host !== 'string') return askRole(exchange, calls, type, host, payload, accepted);
-      let forget = (): void => {};
+      const callOptions = acceptCallOptions(options, ASK_TIMEOUT_MS);
+      if (typeof host !== 'string')
+        return askRole(exchange, calls, type, host, payload, callOptions);
+      let abandonAsk = (): void => {};
       try {
         const answer = await calls.begin<Answer>((done) => {
-          forget = exchange.ask(host, { actor: name }, payload, (reply) => done(succeeded(reply)));
-        }, accepted);
-        return replyOf(type, host, answer);
+          abandonAsk = exchange.ask(host, { actor: name }, payload, (reply) =>
+            done(succeeded(reply)),
+          );
+        }, callOptions);
+        return decodeReplyOrThrow(type, host, answer);
       } finally {
-        forget();
+        abandonAsk();
       }
     },
   };
 }
 
 async function askRole<Reply>(
-  { roles }: Exchange,
-  calls: OpenCalls,
+  { roleMail }: Exchange,
+  calls: PendingCalls,
   type: ActorType<unknown, Reply>,
   role: Role,
   payload: Uint8Array,
   options: CallOptions,
 ): Promise<Reply> {
   let message: RoleMessage | undefined;
-  const answered = calls.begin<{ readonly answer: Answer; readonly to: string }>((done) => {
+  const answerPromise = calls.begin<{ readonly answer: Answer; readonly to: string }>((done) => {
     const onAnswer = (answer: Answer, to: string): void => done(succeeded({ answer, to }));
     message = { role, actor: type.name, payload, isTell: false, onAnswer };
-    roles.send(message);
+    roleMail.send(message);
   }, options);
-  const { answer, to } = await answered.catch((error: unknown) => {
-    const late = message && roles.withdraw(message);
-    const isLate = late && error instanceof DwcpError && error.code === 'ERR_DWCP_TIMEOUT';
-    throw isLate ? refusalError(type.name, describeAddress(role), late) : error;
+  const { answer, to } = await answerPromise.catch((error: unknown) => {
+    const undeliveredRefusal = message && roleMail.withdraw(message);
+    const timedOutUndelivered =
+      undeliveredRefusal && error instanceof DwcpError && error.code === 'ERR_DWCP_TIMEOUT';
+    throw timedOutUndelivered
+      ? refusalError(type.name, describeAddress(role), undeliveredRefusal)
+      : error;
   });
-  return replyOf(type, to, answer);
+  return decodeReplyOrThrow(type, to, answer);
 }
 
-function replyOf<Reply>(type: ActorType<unknown, Reply>, host: string, answer: Answer): Reply {
+function decodeReplyOrThrow<Reply>(
+  type: ActorType<unknown, Reply>,
+  host: string,
+  answer: Answer,
+): Reply {
   if (!(answer instanceof Uint8Array)) throw refusalError(type.name, host, answer);
   if (type.reply === undefined) return undefined as Reply;
   const decoded = decode(type.reply, answer);

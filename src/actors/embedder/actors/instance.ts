@@ -4,8 +4,8 @@ import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
 import type { Answer } from '../../../protocols/messaging/types.ts';
 import { QUEUE_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { guardedController } from '../guarded-signal.ts';
-import type { Caller, Succession } from '../succession.ts';
+import { guardedAbortController } from '../guarded-signal.ts';
+import type { ActorRestartTracker, Caller } from '../succession.ts';
 import { decode, encode } from './codec.ts';
 import type { AnyActor } from './define.ts';
 import type { ActorTimers } from './timers.ts';
@@ -26,7 +26,7 @@ export interface InstanceDependencies {
   readonly node: DwcpNode;
   readonly timers: ActorTimers;
   readonly send: (host: string, message: unknown) => void;
-  readonly succession: Succession;
+  readonly succession: ActorRestartTracker;
   readonly isStopped: () => boolean;
   /** The promise that `isAwaiting` stood for has resolved. */
   readonly onResolved: () => void;
@@ -35,15 +35,15 @@ export interface InstanceDependencies {
   readonly onAbortListenerThrew: (thrown: unknown) => void;
 }
 
-const NO_CONTENT = new Uint8Array();
+const EMPTY_REPLY = new Uint8Array();
 
-export class Instance implements Caller {
+export class ActorInstance implements Caller {
   readonly actor: string;
   readonly #dependencies: InstanceDependencies;
-  readonly #lifetime: AbortController;
+  readonly #abortController: AbortController;
   readonly #tools: ActorTools<unknown>;
   /** The asks that the behavior has seen and not answered, oldest first. */
-  readonly #unanswered = new Set<Delivery>();
+  readonly #unansweredAsks = new Set<Delivery>();
   #state: unknown;
   #isAwaiting = false;
   #hasEnded = false;
@@ -52,10 +52,10 @@ export class Instance implements Caller {
     const { node, timers, send } = dependencies;
     this.#dependencies = dependencies;
     this.actor = dependencies.definition.name;
-    this.#lifetime = guardedController(dependencies.onAbortListenerThrew);
+    this.#abortController = guardedAbortController(dependencies.onAbortListenerThrew);
     this.#tools = {
       node,
-      signal: this.#lifetime.signal,
+      signal: this.#abortController.signal,
       send: (host, message) => this.#runTool(() => send(host, message)),
       setTimer: (id, delayMs, message) => this.#runTool(() => timers.set(id, delayMs, message)),
       cancelTimer: (id) => this.#runTool(() => timers.cancel(id)),
@@ -96,12 +96,12 @@ export class Instance implements Caller {
   }
 
   refuseUnanswered(cause: Refusal): void {
-    for (const delivery of this.#unanswered) this.#answer(delivery, cause);
+    for (const delivery of this.#unansweredAsks) this.#answer(delivery, cause);
   }
 
   /** Runs the embedder's listeners, so call it when everything else is in order. */
   abortSignal(): void {
-    this.#lifetime.abort();
+    this.#abortController.abort();
   }
 
   #run(code: () => unknown): void {
@@ -123,14 +123,14 @@ export class Instance implements Caller {
     const { succession, onResolved } = this.#dependencies;
     this.#isAwaiting = true;
     succession.enterBackground(this);
-    const resolved = (state: unknown): void => {
+    const onStateResolved = (state: unknown): void => {
       if (this.hasEnded) return;
       this.#setState(state);
       this.#isAwaiting = false;
       succession.leaveBackground(this);
       onResolved();
     };
-    Promise.resolve(next).then(resolved, (thrown) => this.#crash(thrown));
+    Promise.resolve(next).then(onStateResolved, (thrown) => this.#crash(thrown));
   }
 
   #crash(thrown: unknown): void {
@@ -152,18 +152,18 @@ export class Instance implements Caller {
   }
 
   #trackUnanswered(delivery: Delivery): void {
-    this.#unanswered.add(delivery);
-    if (this.#unanswered.size <= QUEUE_LENGTH_MAX) return;
-    const [oldest] = this.#unanswered;
+    this.#unansweredAsks.add(delivery);
+    if (this.#unansweredAsks.size <= QUEUE_LENGTH_MAX) return;
+    const [oldest] = this.#unansweredAsks;
     const why = `the actor has left it and ${QUEUE_LENGTH_MAX} later asks unanswered`;
     this.#answer(oldest as Delivery, refusal('ERR_DWCP_LIMIT', why));
   }
 
   #reply(delivery: Delivery, value: unknown): void {
     const { reply: type } = this.#dependencies.definition;
-    if (!this.#unanswered.has(delivery)) return;
+    if (!this.#unansweredAsks.has(delivery)) return;
     try {
-      this.#answer(delivery, type === undefined ? NO_CONTENT : encode(type, value, 'the reply'));
+      this.#answer(delivery, type === undefined ? EMPTY_REPLY : encode(type, value, 'the reply'));
     } catch (error) {
       // The size of a reply depends on the data, so it is no reason to discard the actor's state.
       if (!(error instanceof DwcpError && error.code === 'ERR_DWCP_LIMIT')) throw error;
@@ -172,7 +172,7 @@ export class Instance implements Caller {
   }
 
   #answer(delivery: Delivery, answer: Answer): void {
-    if (this.#unanswered.delete(delivery)) delivery.answer(answer);
+    if (this.#unansweredAsks.delete(delivery)) delivery.answer(answer);
   }
 }
 

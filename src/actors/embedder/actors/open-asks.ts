@@ -2,45 +2,45 @@
 import type { Refusal } from '../../../protocols/messaging/refusal.ts';
 import {
   type Answer,
+  type MessageHeader,
   QUEUE_LENGTH_MAX,
-  type Subject,
-  TELL,
+  TELL_ASK_ID,
 } from '../../../protocols/messaging/types.ts';
 
 export class OpenAsks {
   readonly #onRefusedTell: (actor: string, refusal: Refusal) => void;
-  readonly #open = new Map<number, (answer: Answer) => void>();
-  #last = TELL;
+  readonly #callbacksByAskId = new Map<number, (answer: Answer) => void>();
+  #lastAskId = TELL_ASK_ID;
 
   constructor(onRefusedTell: (actor: string, refusal: Refusal) => void) {
     this.#onRefusedTell = onRefusedTell;
   }
 
   get isEmpty(): boolean {
-    return this.#open.size === 0;
+    return this.#callbacksByAskId.size === 0;
   }
 
   /** Returns the number of the new ask, or null if too many are open. */
   open(onAnswer: (answer: Answer) => void): number | null {
-    if (this.#open.size >= QUEUE_LENGTH_MAX) return null;
-    this.#last += 1;
-    this.#open.set(this.#last, onAnswer);
-    return this.#last;
+    if (this.#callbacksByAskId.size >= QUEUE_LENGTH_MAX) return null;
+    this.#lastAskId += 1;
+    this.#callbacksByAskId.set(this.#lastAskId, onAnswer);
+    return this.#lastAskId;
   }
 
   forget(ask: number): void {
-    this.#open.delete(ask);
+    this.#callbacksByAskId.delete(ask);
   }
 
-  onAnswer({ actor, ask }: Subject, answer: Answer): void {
-    if (ask === TELL && !(answer instanceof Uint8Array)) this.#onRefusedTell(actor, answer);
-    const onAnswer = this.#open.get(ask);
-    this.#open.delete(ask);
+  onAnswer({ actor, ask }: MessageHeader, answer: Answer): void {
+    if (ask === TELL_ASK_ID && !(answer instanceof Uint8Array)) this.#onRefusedTell(actor, answer);
+    const onAnswer = this.#callbacksByAskId.get(ask);
+    this.#callbacksByAskId.delete(ask);
     onAnswer?.(answer);
   }
 
   refuseAll(refusal: Refusal): void {
-    for (const onAnswer of this.#open.values()) onAnswer(refusal);
-    this.#open.clear();
+    for (const onAnswer of this.#callbacksByAskId.values()) onAnswer(refusal);
+    this.#callbacksByAskId.clear();
   }
 }

@@ -1,7 +1,11 @@
 /** Performs the effects of the `ActorChannel` to one peer. */
-import { ActorChannel, TICK_US } from '../../../protocols/messaging/channel.ts';
-import type { ChannelEffect, ChannelInput, Subject } from '../../../protocols/messaging/types.ts';
-import { TELL } from '../../../protocols/messaging/types.ts';
+import { ActorChannel, CHANNEL_TICK_US } from '../../../protocols/messaging/channel.ts';
+import type {
+  ChannelEffect,
+  ChannelInput,
+  MessageHeader,
+} from '../../../protocols/messaging/types.ts';
+import { TELL_ASK_ID } from '../../../protocols/messaging/types.ts';
 import type { ActorRef } from '../../host/system.ts';
 import type { LinkCommand } from '../../link/reports.ts';
 import type { ProtocolGroup } from '../../protocols.ts';
@@ -11,8 +15,8 @@ import type { Delivery } from './instance.ts';
 import type { OpenAsks } from './open-asks.ts';
 import type { Scheduler } from './scheduler.ts';
 
-export const PREFIX = 'actors';
-const RETRY_US = 10_000;
+export const ACTORS_PATH_PREFIX = 'actors';
+const FLUSH_RETRY_US = 10_000;
 
 export interface PeerDependencies {
   readonly host: string;
@@ -21,7 +25,7 @@ export interface PeerDependencies {
   readonly group: Pick<ProtocolGroup, 'needLink' | 'mayBeMember'>;
   /** The peer has no link, and nothing waits for one. */
   readonly onUnused: () => void;
-  readonly deliver: (subject: Subject, delivery: Delivery) => void;
+  readonly deliver: (subject: MessageHeader, delivery: Delivery) => void;
 }
 
 export class Peer {
@@ -30,7 +34,7 @@ export class Peer {
   readonly #channel = new ActorChannel();
   #link: ActorRef<LinkCommand> | null = null;
   /** The frames that the link's mailbox had no room for. The window bounds them. */
-  #unsent: Uint8Array[] = [];
+  #unsentFrames: Uint8Array[] = [];
   #isTicking = false;
 
   constructor(dependencies: PeerDependencies) {
@@ -47,7 +51,7 @@ export class Peer {
     return !this.#channel.isWaiting && this.asks.isEmpty;
   }
 
-  send(subject: Subject, payload: Uint8Array): void {
+  send(subject: MessageHeader, payload: Uint8Array): void {
     this.#step({ type: 'send', subject, payload });
     if (!this.#isTicking) this.#keepLink();
   }
@@ -59,7 +63,7 @@ export class Peer {
     const link = event.type === 'linkUp' ? event.link : null;
     if (link !== this.#link) {
       this.#link = link;
-      this.#unsent = [];
+      this.#unsentFrames = [];
       this.#step({ type: 'linkDown' });
     }
     if (event.type === 'linkUp') {
@@ -74,7 +78,7 @@ export class Peer {
     const { host, scheduler, group, onUnused } = this.#dependencies;
     group.needLink(host);
     this.#isTicking = true;
-    scheduler.setTimer(`tick ${host}`, TICK_US, () => {
+    scheduler.setTimer(`tick ${host}`, CHANNEL_TICK_US, () => {
       this.#isTicking = false;
       this.#step({ type: 'tick' });
       if (!group.mayBeMember(host)) this.#step({ type: 'noMember' });
@@ -86,7 +90,8 @@ export class Peer {
   #step(input: ChannelInput): void {
     const effects = this.#channel.step(input, this.#dependencies.scheduler.nowUs());
     // Frames go first, because a delivery may be refused at once, which steps the channel again.
-    for (const effect of effects) if (effect.type === 'transmit') this.#unsent.push(effect.frame);
+    for (const effect of effects)
+      if (effect.type === 'transmit') this.#unsentFrames.push(effect.frame);
     for (const effect of effects) this.#perform(effect);
   }
 
@@ -103,7 +108,7 @@ export class Peer {
         return this.#dependencies.deliver(subject, {
           from: this.#dependencies.host,
           payload,
-          isAsk: subject.ask !== TELL,
+          isAsk: subject.ask !== TELL_ASK_ID,
           answer: (answer) => this.#step({ type: 'answer', session, subject, answer }),
         });
       }
@@ -112,11 +117,13 @@ export class Peer {
 
   #flush(): void {
     const { host, scheduler } = this.#dependencies;
-    for (let body = this.#unsent[0]; body !== undefined; body = this.#unsent[0]) {
-      if (this.#link?.tell({ type: 'send', envelope: { to: PREFIX, body } }) === 'full') {
-        return scheduler.setTimer(`flush ${host}`, RETRY_US, () => this.#flush());
+    for (let body = this.#unsentFrames[0]; body !== undefined; body = this.#unsentFrames[0]) {
+      if (
+        this.#link?.tell({ type: 'send', envelope: { to: ACTORS_PATH_PREFIX, body } }) === 'full'
+      ) {
+        return scheduler.setTimer(`flush ${host}`, FLUSH_RETRY_US, () => this.#flush());
       }
-      this.#unsent.shift();
+      this.#unsentFrames.shift();
     }
   }
 }

@@ -6,12 +6,12 @@
 import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
 import {
   type Answer,
-  QUEUE_BOUNDS,
+  QUEUE_BOUNDS_TEXT,
   QUEUE_BYTES_MAX,
   QUEUE_LENGTH_MAX,
   type Role,
 } from '../../../protocols/messaging/types.ts';
-import { describeAddress, type Resolution } from './address.ts';
+import { describeAddress, type RoleResolution } from './address.ts';
 import type { Scheduler } from './scheduler.ts';
 
 export interface RoleMessage {
@@ -25,7 +25,7 @@ export interface RoleMessage {
 
 export interface RoleMailDependencies {
   readonly scheduler: Scheduler;
-  readonly resolve: (role: Role) => Resolution;
+  readonly resolve: (role: Role) => RoleResolution;
   /** Asks for the link to `host`, and returns true while it is down. */
   readonly awaitsLink: (host: string) => boolean;
   /** Returns a function that stops waiting for the answer. */
@@ -37,13 +37,13 @@ export interface RoleMailDependencies {
 }
 
 /** The open messages for one role, oldest first. */
-interface Queue {
+interface RoleQueue {
   readonly key: string;
   readonly role: Role;
   /** The value is null while the message waits here, and otherwise forgets its answer. */
-  readonly open: Map<RoleMessage, (() => void) | null>;
+  readonly pendingMessages: Map<RoleMessage, (() => void) | null>;
   /** Why some of them wait, or null if none does. */
-  obstacle: string | null;
+  waitReason: string | null;
 }
 
 export const NOT_ROLE_HOLDER_REFUSAL: Refusal = refusal(
@@ -52,17 +52,17 @@ export const NOT_ROLE_HOLDER_REFUSAL: Refusal = refusal(
 );
 const QUEUE_FULL_REFUSAL = refusal(
   'ERR_DWCP_LIMIT',
-  `too many messages to roles are open (${QUEUE_BOUNDS})`,
+  `too many messages to roles are open (${QUEUE_BOUNDS_TEXT})`,
 );
-const TICK_US = 100_000;
-const TELL_WAIT_US = 30_000_000;
+const RETRY_TICK_US = 100_000;
+const TELL_TIMEOUT_US = 30_000_000;
 
 export class RoleMail {
   readonly #dependencies: RoleMailDependencies;
-  readonly #queues = new Map<string, Queue>();
+  readonly #queues = new Map<string, RoleQueue>();
   readonly #tellDeadlinesUs = new Map<RoleMessage, number>();
-  #count = 0;
-  #bytes = 0;
+  #pendingCount = 0;
+  #pendingBytes = 0;
   #isTicking = false;
 
   constructor(dependencies: RoleMailDependencies) {
@@ -72,69 +72,79 @@ export class RoleMail {
   send(message: RoleMessage): void {
     const { role, payload } = message;
     const { scheduler } = this.#dependencies;
-    if (this.#count >= QUEUE_LENGTH_MAX || this.#bytes + payload.length > QUEUE_BYTES_MAX)
+    if (
+      this.#pendingCount >= QUEUE_LENGTH_MAX ||
+      this.#pendingBytes + payload.length > QUEUE_BYTES_MAX
+    )
       return this.#refuse(message, QUEUE_FULL_REFUSAL);
-    const key = keyOf(role);
-    const queue = this.#queues.get(key) ?? { key, role, open: new Map(), obstacle: null };
+    const key = roleKeyOf(role);
+    const queue = this.#queues.get(key) ?? {
+      key,
+      role,
+      pendingMessages: new Map(),
+      waitReason: null,
+    };
     this.#queues.set(key, queue);
-    queue.open.set(message, null);
-    this.#count += 1;
-    this.#bytes += payload.length;
-    if (message.isTell) this.#tellDeadlinesUs.set(message, scheduler.nowUs() + TELL_WAIT_US);
+    queue.pendingMessages.set(message, null);
+    this.#pendingCount += 1;
+    this.#pendingBytes += payload.length;
+    if (message.isTell) this.#tellDeadlinesUs.set(message, scheduler.nowUs() + TELL_TIMEOUT_US);
     this.#keepTicking();
-    if (queue.obstacle === null) this.#dispatch(queue, [message]);
+    if (queue.waitReason === null) this.#dispatch(queue, [message]);
   }
 
   /** Gives a message up. Returns the error of its time-out, if it was still waiting here. */
   withdraw(message: RoleMessage): Refusal | null {
-    const queue = this.#queues.get(keyOf(message.role));
-    const forget = queue?.open.get(message);
-    if (queue === undefined || forget === undefined) return null;
-    queue.open.delete(message);
-    if (queue.open.size === 0) this.#queues.delete(queue.key);
+    const queue = this.#queues.get(roleKeyOf(message.role));
+    const abandonAnswer = queue?.pendingMessages.get(message);
+    if (queue === undefined || abandonAnswer === undefined) return null;
+    queue.pendingMessages.delete(message);
+    if (queue.pendingMessages.size === 0) this.#queues.delete(queue.key);
     this.#tellDeadlinesUs.delete(message);
-    this.#count -= 1;
-    this.#bytes -= message.payload.length;
-    forget?.();
-    if (forget !== null) return null;
-    return timeoutRefusal(queue.obstacle);
+    this.#pendingCount -= 1;
+    this.#pendingBytes -= message.payload.length;
+    abandonAnswer?.();
+    if (abandonAnswer !== null) return null;
+    return timeoutRefusal(queue.waitReason);
   }
 
   /** Call it when the log or a link has changed. */
   retry(): void {
     for (const queue of this.#queues.values())
-      if (queue.obstacle !== null) this.#dispatch(queue, queue.open.keys());
+      if (queue.waitReason !== null) this.#dispatch(queue, queue.pendingMessages.keys());
   }
 
-  #dispatch(queue: Queue, messages: Iterable<RoleMessage>): void {
+  #dispatch(queue: RoleQueue, messages: Iterable<RoleMessage>): void {
     const resolution = this.#dependencies.resolve(queue.role);
-    if ('waits' in resolution) queue.obstacle = resolution.waits;
+    if ('waitReason' in resolution) queue.waitReason = resolution.waitReason;
     else if ('host' in resolution && this.#dependencies.awaitsLink(resolution.host))
-      queue.obstacle = `${resolution.host} is unreachable`;
+      queue.waitReason = `${resolution.host} is unreachable`;
     else {
-      queue.obstacle = null;
-      for (const message of [...messages].filter((each) => queue.open.get(each) === null)) {
+      queue.waitReason = null;
+      for (const message of [...messages].filter(
+        (each) => queue.pendingMessages.get(each) === null,
+      )) {
         if ('host' in resolution) this.#transmit(queue, message, resolution.host);
         else this.#refuse(message, resolution.refusal);
       }
     }
   }
 
-  #transmit(queue: Queue, message: RoleMessage, host: string): void {
-    const forget = this.#dependencies.send(host, message, (answer) => {
-      const isOverdue = !queue.open.has(message);
+  #transmit(queue: RoleQueue, message: RoleMessage, host: string): void {
+    const abandonAnswer = this.#dependencies.send(host, message, (answer) => {
+      const isOverdue = !queue.pendingMessages.has(message);
       if (isOverdue && !message.isTell) return;
       if (!(answer instanceof Uint8Array) && answer.code === NOT_ROLE_HOLDER_REFUSAL.code) {
         if (isOverdue)
           return this.#refuse(message, timeoutRefusal(`${host} does not have the role`));
-        queue.open.set(message, null);
-        queue.obstacle = `${host} and this host disagree about who that is`;
+        queue.pendingMessages.set(message, null);
+        queue.waitReason = `${host} and this host disagree about who that is`;
         return;
       }
       this.withdraw(message);
       message.onAnswer(answer, `${host}, ${describeAddress(message.role)},`);
     });
-    queue.open.set(message, forget);
+    queue.pendingMessages.set(message, abandonAnswer);
   }
 
   /** Deferred, because a caller that retries at once would never let the event loop turn. */
@@ -147,17 +157,17 @@ export class RoleMail {
 
   /** A tell that is in a mailbox may still be handled or refused, so its answer is still heard. */
   #expire(tell: RoleMessage): void {
-    const open = this.#queues.get(keyOf(tell.role))?.open;
+    const open = this.#queues.get(roleKeyOf(tell.role))?.pendingMessages;
     if (open?.get(tell)) open.set(tell, () => {});
     const refused = this.withdraw(tell);
     if (refused !== null) this.#refuse(tell, refused);
   }
 
   #keepTicking(): void {
-    if (this.#isTicking || this.#count === 0) return;
+    if (this.#isTicking || this.#pendingCount === 0) return;
     const { scheduler } = this.#dependencies;
     this.#isTicking = true;
-    scheduler.setTimer('roles', TICK_US, () => {
+    scheduler.setTimer('roles', RETRY_TICK_US, () => {
       this.#isTicking = false;
       for (const [message, deadlineUs] of this.#tellDeadlinesUs) {
         if (deadlineUs > scheduler.nowUs()) break;
@@ -173,6 +183,6 @@ function timeoutRefusal(obstacle: string | null): Refusal {
   return refusal('ERR_DWCP_TIMEOUT', `it was not delivered in time, because ${obstacle}`);
 }
 
-function keyOf({ kind, name }: Role): string {
+function roleKeyOf({ kind, name }: Role): string {
   return `${kind} ${name}`;
 }

@@ -18,18 +18,18 @@ interface Timer {
 
 type Message = { readonly type: 'wake' } | { readonly type: 'timer'; readonly fire: () => void };
 
-const SLICE_US = 2_000;
+const TIME_SLICE_US = 2_000;
 /** Ends a slice in a simulation too, where no time passes while code runs. */
 const SLICE_RUNS_MAX = 256;
-const YIELD_US = 1_000;
+const YIELD_PAUSE_US = 1_000;
 
 export class Scheduler {
   readonly actor: ActorRef<Message>;
   /** In the order of their next turn. */
-  readonly #jobs = new Set<Job>();
+  readonly #runnableJobs = new Set<Job>();
   /** The timers to set, or with null to cancel, at the end of the next turn. */
   readonly #timerChanges = new Map<string, Timer | null>();
-  #deferred: (() => void)[] = [];
+  #deferredCalls: (() => void)[] = [];
   #clock: Pick<ActorContext<Message>, 'nowUs'> | null = null;
   #isAwake = false;
   #isYielding = false;
@@ -63,13 +63,13 @@ export class Scheduler {
   }
 
   schedule(job: Job): void {
-    this.#jobs.add(job);
+    this.#runnableJobs.add(job);
     if (!this.#isYielding) this.#wake();
   }
 
   /** Calls `run` after the event loop has turned. */
   defer(run: () => void): void {
-    this.#deferred.push(run);
+    this.#deferredCalls.push(run);
     this.#wake();
   }
 
@@ -95,11 +95,11 @@ export class Scheduler {
     this.#isAwake = true;
     if (message.type === 'timer') message.fire();
     if (!this.#isYielding) this.#runSlice(context);
-    const deferred = this.#deferred;
-    this.#deferred = [];
+    const deferred = this.#deferredCalls;
+    this.#deferredCalls = [];
     for (const run of deferred) run();
     // Work that the deferred calls have added waits for a rest, in case it defers more endlessly.
-    if (this.#jobs.size > 0 || this.#deferred.length > 0) this.#yieldBriefly();
+    if (this.#runnableJobs.size > 0 || this.#deferredCalls.length > 0) this.#yieldBriefly();
     for (const [id, timer] of this.#timerChanges) {
       if (timer === null) context.cancelTimer(id);
       else
@@ -110,12 +110,12 @@ export class Scheduler {
   }
 
   #runSlice(context: ActorContext<Message>): void {
-    const endUs = context.nowUs() + SLICE_US;
+    const endUs = context.nowUs() + TIME_SLICE_US;
     let runs = 0;
     // A job that is added again goes to the end of the set, and this loop reaches it again.
-    for (const job of this.#jobs) {
-      this.#jobs.delete(job);
-      if (job.runOnce()) this.#jobs.add(job);
+    for (const job of this.#runnableJobs) {
+      this.#runnableJobs.delete(job);
+      if (job.runOnce()) this.#runnableJobs.add(job);
       runs += 1;
       if (runs === SLICE_RUNS_MAX || context.nowUs() >= endUs) return this.#yieldBriefly();
     }
@@ -124,7 +124,7 @@ export class Scheduler {
   #yieldBriefly(): void {
     if (this.#isYielding) return;
     this.#isYielding = true;
-    this.setTimer('rest', YIELD_US, () => {
+    this.setTimer('rest', YIELD_PAUSE_US, () => {
       this.#isYielding = false;
     });
   }

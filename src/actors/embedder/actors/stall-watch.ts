@@ -2,7 +2,7 @@
 import { DwcpError } from '../../../util/errors.ts';
 import type { Scheduler } from './scheduler.ts';
 
-const STALL_US = 30_000_000;
+const STALL_THRESHOLD_US = 30_000_000;
 
 export interface StallWatchDependencies {
   readonly actor: string;
@@ -14,8 +14,8 @@ export interface StallWatchDependencies {
 export class StallWatch {
   readonly #dependencies: StallWatchDependencies;
   /** Since when a message has waited for the current promise, or null. */
-  #sinceUs: number | null = null;
-  #isArmed = false;
+  #blockedSinceUs: number | null = null;
+  #isTimerArmed = false;
 
   constructor(dependencies: StallWatchDependencies) {
     this.#dependencies = dependencies;
@@ -23,18 +23,18 @@ export class StallWatch {
 
   /** A message waits for the actor's promise. Each promise is reported at most once. */
   onBlocked(): void {
-    if (this.#sinceUs !== null) return;
-    this.#sinceUs = this.#dependencies.scheduler.nowUs();
-    if (!this.#isArmed) this.#arm(STALL_US);
+    if (this.#blockedSinceUs !== null) return;
+    this.#blockedSinceUs = this.#dependencies.scheduler.nowUs();
+    if (!this.#isTimerArmed) this.#arm(STALL_THRESHOLD_US);
   }
 
   /** The timer stays, so that a busy actor does not pay for one with each message. */
   onUnblocked(): void {
-    this.#sinceUs = null;
+    this.#blockedSinceUs = null;
   }
 
   #arm(delayUs: number): void {
-    this.#isArmed = true;
+    this.#isTimerArmed = true;
     this.#dependencies.scheduler.setTimer(`stall ${this.#dependencies.actor}`, delayUs, () =>
       this.#check(),
     );
@@ -42,11 +42,11 @@ export class StallWatch {
 
   #check(): void {
     const { actor, host, scheduler, report } = this.#dependencies;
-    this.#isArmed = false;
-    if (this.#sinceUs === null) return;
-    const leftUs = this.#sinceUs + STALL_US - scheduler.nowUs();
+    this.#isTimerArmed = false;
+    if (this.#blockedSinceUs === null) return;
+    const leftUs = this.#blockedSinceUs + STALL_THRESHOLD_US - scheduler.nowUs();
     if (leftUs > 0) return this.#arm(leftUs);
-    const what = `actor "${actor}" on ${host} has kept its messages waiting for ${STALL_US / 1e6} s, because its promise has not settled`;
+    const what = `actor "${actor}" on ${host} has kept its messages waiting for ${STALL_THRESHOLD_US / 1e6} s, because its promise has not settled`;
     const hint =
       'Check what it awaits. It must not await an ask to itself, or to an actor that asks it.';
     report(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint }));

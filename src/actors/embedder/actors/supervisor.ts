@@ -1,17 +1,17 @@
 /** Keeps the mailbox of one of the embedder's actors, and restarts the actor after a crash. */
 import { refusal } from '../../../protocols/messaging/refusal.ts';
 import {
-  QUEUE_BOUNDS,
+  QUEUE_BOUNDS_TEXT,
   QUEUE_BYTES_MAX,
   QUEUE_LENGTH_MAX,
 } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { Mailbox, type MailboxEntry } from '../../host/mailbox.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { handlerFailed } from '../guarded.ts';
-import { textOf } from './codec.ts';
+import { handlerFailedError } from '../guarded.ts';
+import { describeThrown } from './codec.ts';
 import type { AnyActor } from './define.ts';
-import { type Delivery, Instance, type InstanceDependencies } from './instance.ts';
+import { ActorInstance, type Delivery, type InstanceDependencies } from './instance.ts';
 import type { Job, Scheduler } from './scheduler.ts';
 import { StallWatch } from './stall-watch.ts';
 import { type ActorTimer, ActorTimers } from './timers.ts';
@@ -20,17 +20,20 @@ export interface SupervisorDependencies extends Pick<EmbedderDependencies, 'node
   readonly send: InstanceDependencies['send'];
   readonly succession: InstanceDependencies['succession'];
   /** Makes the delivery of a timer's message. */
-  readonly fromSelf: (payload: Uint8Array) => Delivery;
+  readonly createLocalDelivery: (payload: Uint8Array) => Delivery;
 }
 
-const FIRST_PAUSE_US = 50_000;
-const LONGEST_PAUSE_US = 5_000_000;
+const RESTART_BACKOFF_MIN_US = 50_000;
+const RESTART_BACKOFF_MAX_US = 5_000_000;
 /** An actor that has run for this long is again restarted without a pause. */
-const STABLE_US = 10_000_000;
+const BACKOFF_RESET_AFTER_US = 10_000_000;
 /** More than all messages and all live timers together. */
 const MAILBOX_COMPACTION_THRESHOLD = 3 * QUEUE_LENGTH_MAX;
 
-const MAILBOX_FULL_REFUSAL = refusal('ERR_DWCP_LIMIT', `its mailbox is full (${QUEUE_BOUNDS})`);
+const MAILBOX_FULL_REFUSAL = refusal(
+  'ERR_DWCP_LIMIT',
+  `its mailbox is full (${QUEUE_BOUNDS_TEXT})`,
+);
 const CRASH_HINT = 'It restarts from initialState. The exception is the cause of this error.';
 const SELF_ASK_HINT = 'An actor that awaits an ask to itself always times out: use send instead.';
 
@@ -39,13 +42,13 @@ export class Supervisor implements Job {
   readonly #scheduler: Scheduler;
   readonly #mailbox = new Mailbox<Delivery | ActorTimer>(QUEUE_LENGTH_MAX);
   readonly #timers: ActorTimers;
-  readonly #stalls: StallWatch;
+  readonly #stallWatch: StallWatch;
   #mailboxBytes = 0;
   /** Null until the node has started, and once it stops. */
   #dependencies: SupervisorDependencies | null = null;
-  #instance: Instance | null = null;
-  #isPaused = false;
-  #nextPauseUs = 0;
+  #instance: ActorInstance | null = null;
+  #isAwaitingRestart = false;
+  #nextBackoffUs = 0;
 
   constructor(
     definition: AnyActor,
@@ -55,7 +58,7 @@ export class Supervisor implements Job {
   ) {
     this.#definition = definition;
     this.#scheduler = scheduler;
-    this.#stalls = new StallWatch({ actor: definition.name, host, scheduler, report });
+    this.#stallWatch = new StallWatch({ actor: definition.name, host, scheduler, report });
     this.#timers = new ActorTimers(definition, scheduler, (timer) => {
       if (this.#mailbox.size >= MAILBOX_COMPACTION_THRESHOLD) this.#dropEndedTimers();
       this.#mailbox.putReserved(timer);
@@ -71,7 +74,7 @@ export class Supervisor implements Job {
   /** Does not wait for the actor's promise, which may never settle. */
   stop(): void {
     this.#dependencies = null;
-    this.#stalls.onUnblocked();
+    this.#stallWatch.onUnblocked();
     this.#instance?.end();
     this.#instance?.abortSignal();
   }
@@ -85,7 +88,7 @@ export class Supervisor implements Job {
   }
 
   runOnce(): boolean {
-    if (this.#dependencies === null || this.#isPaused) return false;
+    if (this.#dependencies === null || this.#isAwaitingRestart) return false;
     if (this.#instance === null) {
       this.#startInstance(this.#dependencies);
     } else if (!this.#instance.isAwaiting) {
@@ -94,16 +97,16 @@ export class Supervisor implements Job {
     }
     if (this.#mailbox.size === 0 || this.#dependencies === null) return false;
     if (this.#instance?.isAwaiting !== true) return true;
-    this.#stalls.onBlocked();
+    this.#stallWatch.onBlocked();
     return false;
   }
 
-  #takeNextDelivery({ fromSelf }: SupervisorDependencies): Delivery | null {
+  #takeNextDelivery({ createLocalDelivery }: SupervisorDependencies): Delivery | null {
     const next = this.#mailbox.take()?.message;
     if (next === undefined) return null;
     if ('id' in next) {
       const payload = this.#timers.take(next);
-      return payload === null ? null : fromSelf(payload);
+      return payload === null ? null : createLocalDelivery(payload);
     }
     this.#mailboxBytes -= next.payload.length;
     return next;
@@ -119,10 +122,10 @@ export class Supervisor implements Job {
   }
 
   #startInstance(dependencies: SupervisorDependencies): void {
-    this.#scheduler.setTimer(this.#timerId, STABLE_US, () => {
-      if (this.#instance === instance) this.#nextPauseUs = 0;
+    this.#scheduler.setTimer(this.#timerId, BACKOFF_RESET_AFTER_US, () => {
+      if (this.#instance === instance) this.#nextBackoffUs = 0;
     });
-    const instance: Instance = new Instance({
+    const instance: ActorInstance = new ActorInstance({
       definition: this.#definition,
       node: dependencies.node,
       timers: this.#timers,
@@ -130,33 +133,33 @@ export class Supervisor implements Job {
       isStopped: () => this.#scheduler.isStopped,
       succession: dependencies.succession,
       onResolved: () => {
-        this.#stalls.onUnblocked();
+        this.#stallWatch.onUnblocked();
         if (this.#mailbox.size > 0) this.#scheduler.schedule(this);
       },
       onCrash: (thrown) => this.#crash(dependencies, instance, thrown),
       onAbortListenerThrew: (thrown) => {
         const listener = `an abort listener of actor "${instance.actor}" on ${dependencies.node.id}`;
-        dependencies.onException(handlerFailed(listener, thrown));
+        dependencies.onException(handlerFailedError(listener, thrown));
       },
     });
     this.#instance = instance;
     instance.start();
   }
 
-  #crash(dependencies: SupervisorDependencies, instance: Instance, thrown: unknown): void {
-    const text = textOf(thrown);
-    const crashed = refusal('ERR_DWCP_HANDLER_FAILED', `the actor crashed: ${text}`);
+  #crash(dependencies: SupervisorDependencies, instance: ActorInstance, thrown: unknown): void {
+    const text = describeThrown(thrown);
+    const crashRefusal = refusal('ERR_DWCP_HANDLER_FAILED', `the actor crashed: ${text}`);
     instance.end();
     dependencies.succession.crashed(instance, text);
-    instance.refuseUnanswered(crashed);
+    instance.refuseUnanswered(crashRefusal);
     this.#instance = null;
-    this.#stalls.onUnblocked();
+    this.#stallWatch.onUnblocked();
     this.#timers.cancelAll();
     let hadLocalAsk = false;
     // These messages were meant for the state that has just been lost.
     while (this.#mailbox.size > 0) {
       const delivery = this.#takeNextDelivery(dependencies);
-      delivery?.answer(crashed);
+      delivery?.answer(crashRefusal);
       hadLocalAsk ||= delivery?.isAsk === true && delivery.from === dependencies.node.id;
     }
     this.#restartLater();
@@ -170,11 +173,14 @@ export class Supervisor implements Job {
   }
 
   #restartLater(): void {
-    const pauseUs = this.#nextPauseUs;
-    this.#nextPauseUs = Math.min(LONGEST_PAUSE_US, Math.max(FIRST_PAUSE_US, 2 * pauseUs));
-    this.#isPaused = true;
-    this.#scheduler.setTimer(this.#timerId, pauseUs, () => {
-      this.#isPaused = false;
+    const backoffUs = this.#nextBackoffUs;
+    this.#nextBackoffUs = Math.min(
+      RESTART_BACKOFF_MAX_US,
+      Math.max(RESTART_BACKOFF_MIN_US, 2 * backoffUs),
+    );
+    this.#isAwaitingRestart = true;
+    this.#scheduler.setTimer(this.#timerId, backoffUs, () => {
+      this.#isAwaitingRestart = false;
       this.#scheduler.schedule(this);
     });
   }

@@ -1,6 +1,6 @@
 /** The timers of one of the embedder's actors. A cancelled or replaced timer is never delivered. */
 import {
-  QUEUE_BOUNDS,
+  QUEUE_BOUNDS_TEXT,
   QUEUE_BYTES_MAX,
   QUEUE_LENGTH_MAX,
 } from '../../../protocols/messaging/types.ts';
@@ -16,41 +16,44 @@ export interface ActorTimer {
   payload: Uint8Array | null;
 }
 
-const timerId: Validator<string> = {
+const timerIdValidator: Validator<string> = {
   allowed: 'text of at most 1024 characters',
   read: (value) => (typeof value === 'string' && value.length <= 1024 ? value : null),
 };
 
-const delay: Validator<number> = {
+const delayValidator: Validator<number> = {
   allowed: 'a finite number of milliseconds',
   read: (value) => (typeof value === 'number' && Number.isFinite(value) ? value : null),
 };
 
 export class ActorTimers {
-  readonly #type: AnyActorType;
+  readonly #actorType: AnyActorType;
   readonly #scheduler: Scheduler;
   readonly #onDue: (timer: ActorTimer) => void;
   readonly #timers = new Map<string, ActorTimer>();
-  #bytes = 0;
+  #payloadBytes = 0;
 
   constructor(type: AnyActorType, scheduler: Scheduler, onDue: (timer: ActorTimer) => void) {
-    this.#type = type;
+    this.#actorType = type;
     this.#scheduler = scheduler;
     this.#onDue = onDue;
   }
 
   set(id: string, delayMs: number, message: unknown): void {
-    validateInput(timerId, 'the id of a timer', id);
+    validateInput(timerIdValidator, 'the id of a timer', id);
     // As with setTimeout, a time that has passed means soon.
     const delayUs = Math.ceil(
-      Math.max(1, validateInput(delay, 'the delay of a timer', delayMs)) * 1000,
+      Math.max(1, validateInput(delayValidator, 'the delay of a timer', delayMs)) * 1000,
     );
-    const timer = { id, payload: encode(this.#type.message, message, 'the message of a timer') };
+    const timer = {
+      id,
+      payload: encode(this.#actorType.message, message, 'the message of a timer'),
+    };
     this.cancel(id);
-    const bytes = this.#bytes + timer.payload.length;
+    const bytes = this.#payloadBytes + timer.payload.length;
     if (this.#timers.size >= QUEUE_LENGTH_MAX || bytes > QUEUE_BYTES_MAX) throw this.#tooMany();
     this.#timers.set(id, timer);
-    this.#bytes = bytes;
+    this.#payloadBytes = bytes;
     this.#scheduler.setTimer(this.#keyOf(id), delayUs, () => this.#onDue(timer));
   }
 
@@ -58,7 +61,7 @@ export class ActorTimers {
     const timer = this.#timers.get(id);
     if (timer === undefined) return;
     this.#timers.delete(id);
-    this.#bytes -= timer.payload?.length ?? 0;
+    this.#payloadBytes -= timer.payload?.length ?? 0;
     timer.payload = null;
     this.#scheduler.cancelTimer(this.#keyOf(id));
   }
@@ -74,11 +77,11 @@ export class ActorTimers {
   }
 
   #keyOf(id: string): string {
-    return `timer\n${this.#type.name}\n${id}`;
+    return `timer\n${this.#actorType.name}\n${id}`;
   }
 
   #tooMany(): DwcpError {
-    const what = `actor "${this.#type.name}" has too many timers (${QUEUE_BOUNDS})`;
+    const what = `actor "${this.#actorType.name}" has too many timers (${QUEUE_BOUNDS_TEXT})`;
     return new DwcpError('ERR_DWCP_LIMIT', what, {
       hint: 'Reuse the ids of timers, or cancel those that are no longer needed.',
       isRetryable: false,

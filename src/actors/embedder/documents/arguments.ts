@@ -1,7 +1,7 @@
 /** Validates the arguments of `node.documents`, which may come from plain JavaScript. */
 import type { CallOptions, Lease } from '../../../api.ts';
 import { utf8Length } from '../../../protocols/ownership/bytes.ts';
-import { isIdentity } from '../../../protocols/ownership/upgrade.ts';
+import { isClusterId } from '../../../protocols/ownership/upgrade.ts';
 import { nodeId } from '../../../util/input/name.ts';
 import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
 import { acceptCallOptions } from '../call-options.ts';
@@ -37,12 +37,12 @@ const lease: Validator<Lease> = {
   read: (value) => {
     const { name, token, cluster } = record.read(value) ?? {};
     const isNamed = typeof name === 'string' && collectionName.read(name) !== null;
-    const hasCluster = typeof cluster === 'string' && isIdentity(cluster);
+    const hasCluster = typeof cluster === 'string' && isClusterId(cluster);
     return isNamed && hasCluster && revision.read(token) !== null ? (value as Lease) : null;
   },
 };
 
-const writeOption: Validator<unknown> = {
+const writeOptionName: Validator<unknown> = {
   allowed: 'ifRevision, ifHeld, signal or timeoutMs',
   read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
 };
@@ -52,22 +52,23 @@ export function acceptCollection(name: unknown, options: unknown): void {
   validateInput(parser, `"parse" of the collection "${name}"`, record.read(options)?.['parse']);
 }
 
-export function acceptName(name: unknown): string {
+export function acceptDocumentName(name: unknown): string {
   return validateInput(documentName, 'the name of a document', name);
 }
 
-export function acceptCall(options: unknown): CallOptions {
+export function acceptReadOptions(options: unknown): CallOptions {
   return acceptCallOptions(options, DEFAULT_TIMEOUT_MS);
 }
 
-export function acceptWrite(
+export function acceptWriteOptions(
   options: unknown = {},
 ): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
   // A misspelt `ifRevision` would silently make the write unconditional.
   const { ifRevision, ifHeld, ...others } = validateInput(record, 'the options', options);
-  for (const key of Object.keys(others)) validateInput(writeOption, 'an option of a write', key);
+  for (const key of Object.keys(others))
+    validateInput(writeOptionName, 'an option of a write', key);
   return {
-    ...acceptCall(others),
+    ...acceptReadOptions(others),
     ifRevision: ifRevision === undefined ? null : validateInput(revision, 'ifRevision', ifRevision),
     ifHeld: ifHeld === undefined ? null : validateInput(lease, 'ifHeld', ifHeld),
   };

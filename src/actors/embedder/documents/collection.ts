@@ -10,19 +10,24 @@ import type {
   WriteOptions,
 } from '../../../api.ts';
 import type {
+  DocumentVersion,
   DocumentWrite,
   LeaseId,
-  Revision,
   WriteResult,
 } from '../../../ports/ownership/collections.ts';
 import { DwcpError, outcomeOf } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { isKnownToBeOver } from '../elections/term.ts';
+import { isLeaseKnownLost } from '../elections/term.ts';
 import { guardObservable } from '../guarded.ts';
-import { acceptCall, acceptCollection, acceptName, acceptWrite } from './arguments.ts';
+import {
+  acceptCollection,
+  acceptDocumentName,
+  acceptReadOptions,
+  acceptWriteOptions,
+} from './arguments.ts';
 import type { KeyChange } from './changes.ts';
-import { leaseLostError, queueFullError, refusalOf, timeoutError } from './errors.ts';
+import { leaseLostError, queueFullError, timeoutError, writeErrorOf } from './errors.ts';
 import type { DocumentCall, DocumentProposer } from './proposer.ts';
 import { decodeValue, encodeValue } from './values.ts';
 
@@ -37,41 +42,47 @@ export class Collection<T> implements Documents<T> {
   readonly changes$: Observable<DocumentChange<T>>;
   readonly #dependencies: CollectionDependencies;
   readonly #name: string;
-  readonly #prefix: string;
+  readonly #keyPrefix: string;
   readonly #parse: (value: unknown) => T;
 
   constructor(dependencies: CollectionDependencies, name: string, options: DocumentsOptions<T>) {
     acceptCollection(name, options);
     this.#dependencies = dependencies;
     this.#name = name;
-    this.#prefix = `${name}/`;
+    this.#keyPrefix = `${name}/`;
     this.#parse = options.parse.bind(options);
-    const own$ = dependencies.changes$.pipe(mergeMap((change) => this.#decodeChange(change)));
-    this.changes$ = guardObservable(own$, `changes$ of "${name}"`, dependencies.onException);
+    const decodedChanges$ = dependencies.changes$.pipe(
+      mergeMap((change) => this.#decodeChange(change)),
+    );
+    this.changes$ = guardObservable(
+      decodedChanges$,
+      `changes$ of "${name}"`,
+      dependencies.onException,
+    );
   }
 
   async get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null> {
-    const key = this.#prefix + acceptName(name);
-    await this.#call(`read ${this.#describe(name)}`, null, acceptCall(options));
+    const key = this.#keyPrefix + acceptDocumentName(name);
+    await this.#call(`read ${this.#describe(name)}`, null, acceptReadOptions(options));
     const found = this.#dependencies.applied.machine.collections.byKey.get(key);
     return found === undefined ? null : this.#decode(key, found);
   }
 
   async list(options?: CallOptions): Promise<readonly StoredDocument<T>[]> {
-    await this.#call(`list the documents of "${this.#name}"`, null, acceptCall(options));
+    await this.#call(`list the documents of "${this.#name}"`, null, acceptReadOptions(options));
     return [...this.#dependencies.applied.machine.collections.byKey]
-      .filter(([key]) => key.startsWith(this.#prefix))
+      .filter(([key]) => key.startsWith(this.#keyPrefix))
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([key, found]) => this.#decode(key, found));
   }
 
   async put(name: string, value: T, options?: WriteOptions): Promise<number> {
-    const what = `write ${this.#describe(acceptName(name))}`;
+    const what = `write ${this.#describe(acceptDocumentName(name))}`;
     return this.#write(what, name, encodeValue(what, value, this.#parse), options);
   }
 
   async delete(name: string, options?: WriteOptions): Promise<void> {
-    await this.#write(`delete ${this.#describe(acceptName(name))}`, name, null, options);
+    await this.#write(`delete ${this.#describe(acceptDocumentName(name))}`, name, null, options);
   }
 
   async #write(
@@ -80,11 +91,11 @@ export class Collection<T> implements Documents<T> {
     text: string | null,
     rawOptions: unknown,
   ): Promise<number> {
-    const { ifRevision, ifHeld, ...options } = acceptWrite(rawOptions);
+    const { ifRevision, ifHeld, ...options } = acceptWriteOptions(rawOptions);
     const guard = ifHeld && { ifHeld: leaseGuardOf(what, ifHeld) };
-    const write = { key: this.#prefix + name, text, ifRevision, ...guard };
+    const write = { key: this.#keyPrefix + name, text, ifRevision, ...guard };
     const result = (await this.#call(what, write, options)) as WriteResult;
-    const refusal = refusalOf(what, write, result);
+    const refusal = writeErrorOf(what, write, result);
     if (refusal !== null) throw refusal;
     return result.revision;
   }
@@ -109,17 +120,18 @@ export class Collection<T> implements Documents<T> {
     }
   }
 
-  #decodeChange({ key, now }: KeyChange): Observable<DocumentChange<T>> {
-    if (!key.startsWith(this.#prefix)) return EMPTY;
-    if (now === null) return of({ name: key.slice(this.#prefix.length), value: null, revision: 0 });
-    const decoded = outcomeOf(() => this.#decode(key, now));
+  #decodeChange({ key, current }: KeyChange): Observable<DocumentChange<T>> {
+    if (!key.startsWith(this.#keyPrefix)) return EMPTY;
+    if (current === null)
+      return of({ name: key.slice(this.#keyPrefix.length), value: null, revision: 0 });
+    const decoded = outcomeOf(() => this.#decode(key, current));
     if (decoded.ok) return of(decoded.value);
     this.#dependencies.onException(decoded.error);
     return EMPTY;
   }
 
-  #decode(key: string, { text, revision }: Revision): StoredDocument<T> {
-    const name = key.slice(this.#prefix.length);
+  #decode(key: string, { text, revision }: DocumentVersion): StoredDocument<T> {
+    const name = key.slice(this.#keyPrefix.length);
     const what = `revision ${revision} of ${this.#describe(name)}`;
     return { name, value: decodeValue(what, text, this.#parse), revision };
   }
@@ -131,6 +143,6 @@ export class Collection<T> implements Documents<T> {
 
 /** Copies the lease, which the caller could change while the write waits. */
 function leaseGuardOf(what: string, lease: Lease): LeaseId {
-  if (isKnownToBeOver(lease)) throw leaseLostError(what, lease);
+  if (isLeaseKnownLost(lease)) throw leaseLostError(what, lease);
   return { name: lease.name, token: lease.token, cluster: lease.cluster };
 }

@@ -6,12 +6,12 @@ import {
   type LeaseId,
   type WriteResult,
 } from '../../../ports/ownership/collections.ts';
-import { QUEUE_LIMITS } from '../../../protocols/ownership/collections/call-queue.ts';
+import { CALL_QUEUE_LIMITS } from '../../../protocols/ownership/collections/call-queue.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 
 /** Null if the write took effect. */
-export function refusalOf(
+export function writeErrorOf(
   what: string,
   { ifRevision, ifHeld }: DocumentWrite,
   { verdict, revision }: WriteResult,
@@ -59,7 +59,7 @@ export function leaseLostError(what: string, { name, token }: LeaseId): DwcpErro
 }
 
 export function queueFullError(what: string): DwcpError {
-  const why = `this host already queues its limit of ${QUEUE_LIMITS.calls} calls or ${formatBytes(QUEUE_LIMITS.bytes)}`;
+  const why = `this host already queues its limit of ${CALL_QUEUE_LIMITS.calls} calls or ${formatBytes(CALL_QUEUE_LIMITS.bytes)}`;
   return new DwcpError('ERR_DWCP_LIMIT', `cannot ${what}: ${why}`, {
     hint: 'Wait for earlier calls to finish, then try again.',
   });

@@ -4,40 +4,44 @@ import { assert } from '../../../util/assert.ts';
 import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { Elections } from '../elections/facade.ts';
-import type { Succession } from '../succession.ts';
-import { changesOf } from './changes.ts';
+import type { ActorRestartTracker } from '../succession.ts';
+import { observeDocumentChanges } from './changes.ts';
 import { Collection, type CollectionDependencies } from './collection.ts';
 import { DocumentProposer } from './proposer.ts';
 
 export class EmbedderDocuments {
   readonly protocols: readonly Protocol[] = [
     {
-      prefix: 'documents',
+      routePrefix: 'documents',
       spawn: (host, dependencies) => {
         const { applied, view } = dependencies;
         const proposer = new DocumentProposer(host, dependencies);
-        this.#spawned = { applied, proposer, changes$: changesOf(applied, view.events$) };
+        this.#collectionDependencies = {
+          applied,
+          proposer,
+          changes$: observeDocumentChanges(applied, view.events$),
+        };
         this.#dependencies = dependencies;
         return proposer.actor;
       },
     },
   ];
-  #spawned: Omit<CollectionDependencies, keyof EmbedderDependencies> | null = null;
+  #collectionDependencies: Omit<CollectionDependencies, keyof EmbedderDependencies> | null = null;
   #dependencies: ProtocolDependencies | null = null;
   #elections: Elections | null = null;
 
   start(
     embedder: EmbedderDependencies,
-    succession: Succession,
+    succession: ActorRestartTracker,
   ): Pick<DwcpNode, 'documents' | 'elect'> {
     assert(
-      this.#spawned !== null && this.#dependencies !== null,
+      this.#collectionDependencies !== null && this.#dependencies !== null,
       'a running node has its protocols',
     );
     const { calls, onException } = embedder;
     const elections = new Elections(this.#dependencies, embedder, succession);
     this.#elections = elections;
-    const dependencies = { ...this.#spawned, calls, onException };
+    const dependencies = { ...this.#collectionDependencies, calls, onException };
     return {
       documents: (name, options) => new Collection(dependencies, name, options),
       elect: (name, options, callback) => elections.elect(name, options, callback),

@@ -35,8 +35,8 @@ type Message =
 
 type Context = ActorContext<Message>;
 
-const LEASE_LOST: WriteResult = { verdict: 'leaseLost', revision: 0 };
-const RETRY_US = 20_000;
+const LEASE_LOST_RESULT: WriteResult = { verdict: 'leaseLost', revision: 0 };
+const BATCH_RETRY_US = 20_000;
 const MAILBOX_LIMIT = 1024;
 
 export class DocumentProposer {
@@ -93,8 +93,8 @@ export class DocumentProposer {
       this.#phase = 'idle';
       return;
     }
-    const older = this.#olderHosts();
-    if (older.length > 0) return this.#fail(olderReleaseError(older), context);
+    const olderHosts = this.#olderHosts();
+    if (olderHosts.length > 0) return this.#fail(olderReleaseError(olderHosts), context);
     if (this.obstacle() !== null) return this.#retry(context);
     this.#phase = 'proposing';
     const { self: host, group, ownership } = this.#dependencies;
@@ -125,7 +125,7 @@ export class DocumentProposer {
     // While a host becomes a voter, the state machine that serves reads may lag the one that answers.
     if (results === undefined) return this.#retry(context);
     // The batch has brought this host up to date, so it was not just lagging behind the first lease.
-    if (!this.#hasLeases) this.#endHeldBack(succeeded(LEASE_LOST), context);
+    if (!this.#hasLeases) this.#endHeldBack(succeeded(LEASE_LOST_RESULT), context);
     this.#finish(context, ({ write }) => succeeded((write && results.next().value) ?? null));
   }
 
@@ -152,6 +152,6 @@ export class DocumentProposer {
 
   #retry(context: Context): void {
     this.#phase = 'due';
-    context.setTimer('retry', context.nowUs() + RETRY_US, { type: 'due' });
+    context.setTimer('retry', context.nowUs() + BATCH_RETRY_US, { type: 'due' });
   }
 }

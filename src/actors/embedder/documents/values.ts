@@ -2,21 +2,21 @@
 import { COLLECTION_LIMITS } from '../../../ports/ownership/collections.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { textOf } from '../actors/codec.ts';
-import { jsonOf } from '../json.ts';
+import { describeThrown } from '../actors/codec.ts';
+import { toBoundedJson } from '../json.ts';
 
 type Parse<T> = (value: unknown) => T;
 
 /** Throws unless the value survives JSON unchanged, and a reader's `parse` will accept it. */
 export function encodeValue<T>(what: string, value: T, parse: Parse<T>): string {
   try {
-    const text = jsonOf(value, 'value', COLLECTION_LIMITS.textBytes);
+    const text = toBoundedJson(value, 'value', COLLECTION_LIMITS.textBytes);
     if (text !== null) {
       parseText(text, parse);
       return text;
     }
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `cannot ${what}: ${textOf(cause)}`, {
+    throw new DwcpError('ERR_DWCP_USAGE', `cannot ${what}: ${describeThrown(cause)}`, {
       cause,
       hint: 'Pass a value that "parse" accepts, made of plain objects, arrays, strings, finite numbers, booleans and null.',
     });
@@ -31,7 +31,7 @@ export function decodeValue<T>(what: string, text: string, parse: Parse<T>): T {
   try {
     return parseText(text, parse);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_PROTOCOL', `"parse" refuses ${what}: ${textOf(cause)}`, {
+    throw new DwcpError('ERR_DWCP_PROTOCOL', `"parse" refuses ${what}: ${describeThrown(cause)}`, {
       cause,
       hint: 'Overwrite or delete the document, or make "parse" accept it. Another version of the calling program may have written it.',
     });

@@ -9,20 +9,20 @@ import { Registrations, type RegistrationsDependencies } from './registrations.t
 import {
   type HostFacts,
   isFrozen,
-  presentGuest,
-  type StayDependencies,
+  type ResidencyDependencies,
+  residentGuestOf,
   VmResidency,
 } from './residency.ts';
-import { Signals } from './signals.ts';
+import { HandlerSignals } from './signals.ts';
 
 export class EachVm implements Preparations {
   readonly #facts: HostFacts;
-  readonly #dependencies: StayDependencies & RegistrationsDependencies;
+  readonly #dependencies: ResidencyDependencies & RegistrationsDependencies;
   readonly #registrations: Registrations;
   readonly #preparations = new Map<string, Preparation>();
   readonly #residencies = new Map<string, VmResidency>();
   #onException: EmbedderDependencies['onException'] = () => {};
-  #lastId = 0;
+  #lastPreparationId = 0;
   #isWatching = false;
   #isStopped = false;
 
@@ -32,7 +32,7 @@ export class EachVm implements Preparations {
     this.#dependencies = {
       ...dependencies,
       onException,
-      signals: new Signals(dependencies.scheduler, onException),
+      signals: new HandlerSignals(dependencies.scheduler, onException),
     };
     this.#registrations = new Registrations(dependencies, (ended) => this.#unregistered(ended));
   }
@@ -76,12 +76,12 @@ export class EachVm implements Preparations {
   #preparationOf(request: PreparationRequest): Preparation {
     const knownPreparation = this.#preparations.get(request.vm);
     if (knownPreparation?.isOver === false) return knownPreparation;
-    this.#lastId += 1;
+    this.#lastPreparationId += 1;
     const preparation = new Preparation(request, {
       self: this.#facts.self,
       ...this.#dependencies,
       registrations: this.#registrations,
-      id: this.#lastId,
+      id: this.#lastPreparationId,
     });
     this.#preparations.set(request.vm, preparation);
     return preparation;
@@ -107,7 +107,7 @@ export class EachVm implements Preparations {
     const { view } = this.#facts;
     this.#isWatching = true;
     view.events$.subscribe((event) => {
-      const vm = subjectOf(event);
+      const vm = vmAffectedBy(event);
       if (vm !== null) this.#review(vm);
     });
     for (const vm of view.guests.keys()) this.#review(vm);
@@ -116,7 +116,7 @@ export class EachVm implements Preparations {
   #review(vm: string): void {
     if (this.#isStopped) return;
     const { self, view, ownership } = this.#facts;
-    const guest = presentGuest(vm, this.#facts);
+    const guest = residentGuestOf(vm, this.#facts);
     const residency = this.#residencies.get(vm);
     const entry = ownership.get(vm);
     const isOwner = entry?.owner === self;
@@ -131,8 +131,8 @@ export class EachVm implements Preparations {
     }
     const preparation = this.#preparations.get(vm);
     // The result of an attempt may be unknown. While the VM may still run here, its work is kept.
-    const mayRun = preparation?.hasAttempts || isOwner || view.guests.has(vm);
-    if (preparation?.isOver || (preparation && !mayRun))
+    const mayStillRunHere = preparation?.hasAttempts || isOwner || view.guests.has(vm);
+    if (preparation?.isOver || (preparation && !mayStillRunHere))
       this.#dropPreparation(vm, arrivalCancelledError(vm));
   }
 
@@ -149,7 +149,7 @@ export class EachVm implements Preparations {
 }
 
 /** The VM whose stay may begin or end with this event. */
-function subjectOf(event: NodeEvent): string | null {
+function vmAffectedBy(event: NodeEvent): string | null {
   if (event.type === 'guest') return event.guest;
   if (event.type === 'owner') return event.vm;
   if (event.type !== 'migration') return null;

@@ -5,17 +5,17 @@
 import type { PreparationRequest } from '../../../ports/preparations.ts';
 import { embedderRefusalError } from '../../../protocols/vms/preparation.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { textOf } from '../actors/codec.ts';
+import { describeThrown } from '../actors/codec.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import type { StartupGate } from '../startup-gate.ts';
 import type { Registration } from './registration.ts';
 import type { Registrations } from './registrations.ts';
-import type { Signals } from './signals.ts';
+import type { HandlerSignals } from './signals.ts';
 
 export interface PreparationDependencies {
   readonly self: string;
   readonly scheduler: Scheduler;
-  readonly signals: Signals;
+  readonly signals: HandlerSignals;
   readonly gate: StartupGate;
   readonly registrations: Registrations;
   /** Unique on this node, and names the timers. */
@@ -26,29 +26,29 @@ export interface Attempt extends PreparationRequest {
   readonly done: Completion<void>;
 }
 
-const REPORT_EVERY_US = 3_000_000;
+const WAIT_REPORT_INTERVAL_US = 3_000_000;
 /** Longer than one restart of an actor shuts the gate. Repeated crashes could keep it shut. */
-const GATE_WAIT_US = 15_000_000;
+const GATE_WAIT_MAX_US = 15_000_000;
 
 export class Preparation {
   readonly #vm: string;
-  readonly #from: string | null;
+  readonly #sourceHost: string | null;
   readonly #dependencies: PreparationDependencies;
   readonly #controller: AbortController;
   readonly #attempts = new Set<Attempt>();
   /** The attempts that have no answer yet. */
-  readonly #waiting = new Set<Attempt>();
+  readonly #waitingAttempts = new Set<Attempt>();
   readonly #calledRegistrations = new Set<Registration>();
   /** The timer of each handler that has not settled. */
-  readonly #pending = new Map<Registration, string>();
+  readonly #pendingHandlerTimers = new Map<Registration, string>();
   /** How long the waiting attempts have spent at the gate, in steps of one report. */
-  #atGateUs = 0;
+  #waitedAtGateUs = 0;
   #isOver = false;
   #wasAccepted = false;
 
   constructor({ vm, from }: PreparationRequest, dependencies: PreparationDependencies) {
     this.#vm = vm;
-    this.#from = from;
+    this.#sourceHost = from;
     this.#dependencies = dependencies;
     this.#controller = dependencies.signals.create(vm);
   }
@@ -63,14 +63,14 @@ export class Preparation {
 
   join(attempt: Attempt): void {
     this.#attempts.add(attempt);
-    this.#waiting.add(attempt);
-    if (this.#waiting.size === 1) this.#reportLater();
+    this.#waitingAttempts.add(attempt);
+    if (this.#waitingAttempts.size === 1) this.#reportLater();
     this.#advanceLater();
   }
 
   leave(attempt: Attempt): void {
     this.#attempts.delete(attempt);
-    if (!this.#waiting.delete(attempt)) return;
+    if (!this.#waitingAttempts.delete(attempt)) return;
     const error = arrivalCancelledError(this.#vm);
     this.#dependencies.scheduler.defer(() => attempt.done(failed(error)));
     if (!this.hasAttempts) this.abort(error);
@@ -88,7 +88,8 @@ export class Preparation {
 
   /** Nobody would report the result of that handler, and an unknown result is no consent. */
   unregistered(registration: Registration): void {
-    if (this.#pending.has(registration)) this.#refuse('eachVm ended while prepare was running');
+    if (this.#pendingHandlerTimers.has(registration))
+      this.#refuse('eachVm ended while prepare was running');
   }
 
   /** A VM that was accepted may be running, or may still arrive under the next node. */
@@ -99,15 +100,16 @@ export class Preparation {
 
   #end(): readonly Attempt[] {
     this.#isOver = true;
-    for (const timer of this.#pending.values()) this.#dependencies.scheduler.cancelTimer(timer);
-    this.#pending.clear();
+    for (const timer of this.#pendingHandlerTimers.values())
+      this.#dependencies.scheduler.cancelTimer(timer);
+    this.#pendingHandlerTimers.clear();
     return this.#takeWaiting();
   }
 
   #takeWaiting(): readonly Attempt[] {
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    this.#atGateUs = 0;
+    const waiting = [...this.#waitingAttempts];
+    this.#waitingAttempts.clear();
+    this.#waitedAtGateUs = 0;
     this.#dependencies.scheduler.cancelTimer(`preparing ${this.#dependencies.id}`);
     return waiting;
   }
@@ -120,14 +122,15 @@ export class Preparation {
   /** Also calls the handlers that were registered while the others ran. */
   #advance(): void {
     if (!this.#dependencies.gate.isOpen) return this.#advanceLater();
-    const missing = this.#dependencies.registrations.whatIsMissing();
-    if (missing !== null && this.#waiting.size > 0) return this.#refuse(missing);
+    const missingHandlerReason = this.#dependencies.registrations.whatIsMissing();
+    if (missingHandlerReason !== null && this.#waitingAttempts.size > 0)
+      return this.#refuse(missingHandlerReason);
     for (const registration of this.#dependencies.registrations) {
-      if (this.#waiting.size === 0) return;
+      if (this.#waitingAttempts.size === 0) return;
       if (registration.prepare && !this.#calledRegistrations.has(registration))
         void this.#call(registration);
     }
-    if (this.#pending.size > 0 || this.#waiting.size === 0) return;
+    if (this.#pendingHandlerTimers.size > 0 || this.#waitingAttempts.size === 0) return;
     this.#wasAccepted = true;
     for (const { done } of this.#takeWaiting()) done(succeeded(undefined));
   }
@@ -137,17 +140,17 @@ export class Preparation {
     const { prepare, prepareTimeoutMs } = registration;
     const timer = `prepare ${id} ${this.#calledRegistrations.size}`;
     this.#calledRegistrations.add(registration);
-    this.#pending.set(registration, timer);
+    this.#pendingHandlerTimers.set(registration, timer);
     scheduler.setTimer(timer, prepareTimeoutMs * 1000, () => {
-      if (this.#pending.has(registration))
+      if (this.#pendingHandlerTimers.has(registration))
         this.#refuse(`prepare did not finish within ${prepareTimeoutMs} ms`);
     });
     try {
-      await prepare?.({ vm: this.#vm, from: this.#from, signal: this.#controller.signal });
+      await prepare?.({ vm: this.#vm, from: this.#sourceHost, signal: this.#controller.signal });
     } catch (thrown) {
-      return this.#refuse(textOf(thrown), thrown);
+      return this.#refuse(describeThrown(thrown), thrown);
     }
-    if (!this.#pending.delete(registration)) return;
+    if (!this.#pendingHandlerTimers.delete(registration)) return;
     scheduler.cancelTimer(timer);
     this.#advanceLater();
   }
@@ -158,13 +161,13 @@ export class Preparation {
 
   #reportLater(): void {
     const { scheduler, registrations, id } = this.#dependencies;
-    scheduler.setTimer(`preparing ${id}`, REPORT_EVERY_US, () => {
-      if (this.#waiting.size === 0) return;
-      if (this.#pending.size === 0) this.#atGateUs += REPORT_EVERY_US;
-      if (this.#atGateUs >= GATE_WAIT_US)
+    scheduler.setTimer(`preparing ${id}`, WAIT_REPORT_INTERVAL_US, () => {
+      if (this.#waitingAttempts.size === 0) return;
+      if (this.#pendingHandlerTimers.size === 0) this.#waitedAtGateUs += WAIT_REPORT_INTERVAL_US;
+      if (this.#waitedAtGateUs >= GATE_WAIT_MAX_US)
         return this.#refuse(registrations.whatIsMissing() ?? 'it is still starting');
       this.#reportLater();
-      for (const { onWait } of this.#waiting) onWait?.();
+      for (const { onWait } of this.#waitingAttempts) onWait?.();
     });
   }
 }

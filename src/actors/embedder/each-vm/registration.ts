@@ -9,22 +9,26 @@ export interface Registration extends EachVmOptions {
 }
 
 /** Below the 25 s for which a host that takes no reports of progress waits for a start. */
-const PREPARE_TIMEOUT_MS = 20_000;
+const DEFAULT_PREPARE_TIMEOUT_MS = 20_000;
 /** Other hosts wait an hour for the handlers and the VM's process together. */
-const TIMEOUT = integerInRange({ min: 1, max: 1_800_000 });
-const OPTION = keyword(['prepare', 'run', 'prepareTimeoutMs', 'signal']);
+const PREPARE_TIMEOUT_VALIDATOR = integerInRange({ min: 1, max: 1_800_000 });
+const OPTION_NAME_VALIDATOR = keyword(['prepare', 'run', 'prepareTimeoutMs', 'signal']);
 
 export function acceptRegistration(options: EachVmOptions): Registration {
   // A misspelled `prepare` would otherwise let every VM in.
   for (const name of Object.keys(validateInput(record, 'the options of eachVm', options)))
-    validateInput(OPTION, 'an option of eachVm', name);
-  const { prepare, run, prepareTimeoutMs = PREPARE_TIMEOUT_MS, signal } = options;
+    validateInput(OPTION_NAME_VALIDATOR, 'an option of eachVm', name);
+  const { prepare, run, prepareTimeoutMs = DEFAULT_PREPARE_TIMEOUT_MS, signal } = options;
   if (prepare !== undefined) validateInput(callable, 'prepare', prepare);
   if (run !== undefined) validateInput(callable, 'run', run);
   return {
     prepare: prepare?.bind(options),
     run: run?.bind(options),
-    prepareTimeoutMs: validateInput(TIMEOUT, 'prepareTimeoutMs', prepareTimeoutMs),
+    prepareTimeoutMs: validateInput(
+      PREPARE_TIMEOUT_VALIDATOR,
+      'prepareTimeoutMs',
+      prepareTimeoutMs,
+    ),
     signal: acceptCallOptions({ signal }).signal,
   };
 }

@@ -1,32 +1,35 @@
 /** The registrations of `eachVm`, which the restart of an actor neither doubles nor leaves a gap in. */
 import type { Scheduler } from '../actors/scheduler.ts';
 import type { StartupGate } from '../startup-gate.ts';
-import type { IsSuperseded, Outage, Succession } from '../succession.ts';
+import type { ActorOutage, ActorRestartTracker, IsSuperseded } from '../succession.ts';
 import type { Registration } from './registration.ts';
 
 export interface RegistrationsDependencies {
   readonly scheduler: Scheduler;
   readonly gate: StartupGate;
-  readonly succession: Succession;
+  readonly succession: ActorRestartTracker;
 }
 
 /** An actor whose crash has ended a `prepare`, and which is expected to register again. */
 interface AwaitedRestart {
-  readonly outage: Readonly<Outage>;
-  readonly isBack: IsSuperseded;
+  readonly outage: Readonly<ActorOutage>;
+  readonly hasRestarted: IsSuperseded;
   /** Ends the hold on the gate. From then on VMs are refused, for as long as the outage lasts. */
   readonly endWait: () => void;
 }
 
 /** Twice the longest pause before an actor restarts. */
-const AWAIT_RESTART_US = 10_000_000;
+const ACTOR_RESTART_WAIT_US = 10_000_000;
 
 export class Registrations implements Iterable<Registration> {
   readonly #dependencies: RegistrationsDependencies;
   readonly #onEnded: (registration: Registration) => void;
-  readonly #open = new Map<Registration, { end(): void; isSuperseded: IsSuperseded }>();
+  readonly #activeRegistrations = new Map<
+    Registration,
+    { end(): void; isSuperseded: IsSuperseded }
+  >();
   readonly #awaitedRestarts = new Set<AwaitedRestart>();
-  #lastId = 0;
+  #lastTimerId = 0;
 
   constructor(
     dependencies: RegistrationsDependencies,
@@ -37,7 +40,7 @@ export class Registrations implements Iterable<Registration> {
   }
 
   [Symbol.iterator](): Iterator<Registration> {
-    return this.#open.keys();
+    return this.#activeRegistrations.keys();
   }
 
   /** Names an actor whose `prepare` is missing because it has not started again, or is null. */
@@ -53,18 +56,18 @@ export class Registrations implements Iterable<Registration> {
     const { succession } = this.#dependencies;
     const [isSuperseded, outageOf] = [succession.markUnnamed(), succession.markCrash()];
     const end = (): void => {
-      if (!this.#open.delete(registration)) return;
+      if (!this.#activeRegistrations.delete(registration)) return;
       signal?.removeEventListener('abort', end);
       const outage = outageOf();
       if (prepare && outage && !isSuperseded()) this.#awaitRestart(outage, isSuperseded);
       this.#onEnded(registration);
     };
-    for (const earlierRegistration of this.#open.values())
+    for (const earlierRegistration of this.#activeRegistrations.values())
       if (earlierRegistration.isSuperseded()) earlierRegistration.end();
-    this.#open.set(registration, { end, isSuperseded });
+    this.#activeRegistrations.set(registration, { end, isSuperseded });
     signal?.addEventListener('abort', end);
     for (const awaitedRestart of this.#awaitedRestarts) {
-      if (!prepare || !awaitedRestart.isBack()) continue;
+      if (!prepare || !awaitedRestart.hasRestarted()) continue;
       this.#awaitedRestarts.delete(awaitedRestart);
       awaitedRestart.endWait();
     }
@@ -72,19 +75,19 @@ export class Registrations implements Iterable<Registration> {
   }
 
   endAll(): void {
-    for (const { end } of this.#open.values()) end();
+    for (const { end } of this.#activeRegistrations.values()) end();
   }
 
-  #awaitRestart(outage: Readonly<Outage>, isBack: IsSuperseded): void {
+  #awaitRestart(outage: Readonly<ActorOutage>, hasRestarted: IsSuperseded): void {
     const { gate, scheduler } = this.#dependencies;
     const admitVms = gate.hold();
-    this.#lastId += 1;
-    const timer = `registration ${this.#lastId}`;
+    this.#lastTimerId += 1;
+    const timer = `registration ${this.#lastTimerId}`;
     const endWait = (): void => {
       scheduler.cancelTimer(timer);
       admitVms();
     };
-    this.#awaitedRestarts.add({ outage, isBack, endWait });
-    scheduler.setTimer(timer, AWAIT_RESTART_US, endWait);
+    this.#awaitedRestarts.add({ outage, hasRestarted, endWait });
+    scheduler.setTimer(timer, ACTOR_RESTART_WAIT_US, endWait);
   }
 }

@@ -3,14 +3,14 @@ import type { GuestStatus, MigrationPhase } from '../../../api.ts';
 import { DwcpError, isAbortError } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
-import { handlerFailed } from '../guarded.ts';
+import { handlerFailedError } from '../guarded.ts';
 import type { Registration } from './registration.ts';
-import type { Signals } from './signals.ts';
+import type { HandlerSignals } from './signals.ts';
 
 export type HostFacts = Pick<ProtocolDependencies, 'self' | 'view' | 'ownership'>;
 
 /** In these phases of an outgoing migration, the VM may already belong to the destination. */
-const SWITCHING_OVER: ReadonlySet<MigrationPhase> = new Set([
+const SWITCHOVER_PHASES: ReadonlySet<MigrationPhase> = new Set([
   'committing',
   'postcopy',
   'verifying',
@@ -18,7 +18,10 @@ const SWITCHING_OVER: ReadonlySet<MigrationPhase> = new Set([
 ]);
 
 /** The VM's process, unless there is none or the log has given the VM to another host. */
-export function presentGuest(vm: string, { self, view, ownership }: HostFacts): GuestStatus | null {
+export function residentGuestOf(
+  vm: string,
+  { self, view, ownership }: HostFacts,
+): GuestStatus | null {
   const [guest, entry] = [view.guests.get(vm), ownership.get(vm)];
   if (guest === undefined) return null;
   // An entry with a lower epoch is only being replayed.
@@ -31,43 +34,44 @@ export function isFrozen({ name, state }: GuestStatus, { view }: HostFacts): boo
   return view
     .openMigrations()
     .some(
-      ({ guest, side, phase }) => guest === name && side === 'source' && SWITCHING_OVER.has(phase),
+      ({ guest, side, phase }) =>
+        guest === name && side === 'source' && SWITCHOVER_PHASES.has(phase),
     );
 }
 
-export interface StayDependencies {
+export interface ResidencyDependencies {
   readonly scheduler: Scheduler;
-  readonly signals: Signals;
+  readonly signals: HandlerSignals;
   readonly onException: (error: DwcpError) => void;
 }
 
 export class VmResidency {
   readonly #vm: string;
   readonly #epoch: number;
-  readonly #dependencies: StayDependencies;
-  readonly #runs = new Map<Registration, AbortController>();
+  readonly #dependencies: ResidencyDependencies;
+  readonly #runControllers = new Map<Registration, AbortController>();
 
-  constructor(vm: string, epoch: number, dependencies: StayDependencies) {
+  constructor(vm: string, epoch: number, dependencies: ResidencyDependencies) {
     this.#vm = vm;
     this.#epoch = epoch;
     this.#dependencies = dependencies;
   }
 
   start(registration: Registration): void {
-    if (registration.run === undefined || this.#runs.has(registration)) return;
+    if (registration.run === undefined || this.#runControllers.has(registration)) return;
     const controller = this.#dependencies.signals.create(this.#vm);
-    this.#runs.set(registration, controller);
+    this.#runControllers.set(registration, controller);
     this.#dependencies.scheduler.defer(() => void this.#run(registration, controller.signal));
   }
 
   /** Aborts one registration's handler, inside this call. */
   stop(registration: Registration, reason: DwcpError): void {
-    this.#runs.get(registration)?.abort(reason);
-    this.#runs.delete(registration);
+    this.#runControllers.get(registration)?.abort(reason);
+    this.#runControllers.delete(registration);
   }
 
   end(reason: DwcpError): void {
-    for (const controller of this.#runs.values())
+    for (const controller of this.#runControllers.values())
       this.#dependencies.signals.abortLater(controller, reason);
   }
 
@@ -77,7 +81,7 @@ export class VmResidency {
       await run?.({ vm: this.#vm, epoch: this.#epoch, signal });
     } catch (thrown) {
       if (isCausedByAbort(thrown, signal)) return;
-      this.#dependencies.onException(handlerFailed(`run of eachVm for "${this.#vm}"`, thrown));
+      this.#dependencies.onException(handlerFailedError(`run of eachVm for "${this.#vm}"`, thrown));
     }
   }
 }

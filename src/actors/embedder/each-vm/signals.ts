@@ -1,13 +1,13 @@
 /** The signals of `eachVm`'s handlers. Their listeners are the embedder's code. */
 import type { DwcpError } from '../../../util/errors.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
-import { handlerFailed } from '../guarded.ts';
-import { guardedController } from '../guarded-signal.ts';
+import { handlerFailedError } from '../guarded.ts';
+import { guardedAbortController } from '../guarded-signal.ts';
 
-export class Signals {
+export class HandlerSignals {
   readonly #scheduler: Scheduler;
   readonly #onException: (error: DwcpError) => void;
-  readonly #due = new Map<AbortController, DwcpError>();
+  readonly #pendingAborts = new Map<AbortController, DwcpError>();
 
   constructor(scheduler: Scheduler, onException: (error: DwcpError) => void) {
     this.#scheduler = scheduler;
@@ -15,22 +15,22 @@ export class Signals {
   }
 
   create(vm: string): AbortController {
-    return guardedController((thrown) =>
-      this.#onException(handlerFailed(`an abort listener of eachVm for "${vm}"`, thrown)),
+    return guardedAbortController((thrown) =>
+      this.#onException(handlerFailedError(`an abort listener of eachVm for "${vm}"`, thrown)),
     );
   }
 
   /** For news that comes from inside one of dwcp's own actors. */
   abortLater(controller: AbortController, reason: DwcpError): void {
-    if (this.#due.size === 0) this.#scheduler.defer(() => this.flush());
-    this.#due.set(controller, reason);
+    if (this.#pendingAborts.size === 0) this.#scheduler.defer(() => this.flush());
+    this.#pendingAborts.set(controller, reason);
   }
 
   /** A stopping node calls it too, because its scheduler may not get another turn. */
   flush(): void {
-    for (const [controller, reason] of this.#due) {
+    for (const [controller, reason] of this.#pendingAborts) {
       controller.abort(reason);
-      this.#due.delete(controller);
+      this.#pendingAborts.delete(controller);
     }
   }
 }

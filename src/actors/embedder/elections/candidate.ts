@@ -10,10 +10,10 @@ import {
 import type { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { handlerFailed } from '../guarded.ts';
-import { guardedController } from '../guarded-signal.ts';
+import { handlerFailedError } from '../guarded.ts';
+import { guardedAbortController } from '../guarded-signal.ts';
 import type { LeaseProposer } from './proposer.ts';
-import { isCausedByTermEnd, termEndedError, termOf } from './term.ts';
+import { createTerm, isCausedByTermEnd, termEndedError } from './term.ts';
 
 export interface CandidateDependencies
   extends Pick<ProtocolDependencies, 'self' | 'applied' | 'clock'>,
@@ -32,12 +32,13 @@ export interface CandidateOptions {
 export class Candidate {
   readonly #dependencies: CandidateDependencies;
   readonly #options: CandidateOptions;
-  readonly #core: Candidacy;
+  readonly #candidacy: Candidacy;
   /** An abort listener may cause another step, whose effects must come after these. */
   readonly #effects: CandidacyEffect[] = [];
   #lease: LeaseRecord | null = null;
-  #wake: { readonly atUs: number; readonly timer: Timer } | null = null;
-  #term: { readonly controller: AbortController; readonly watch: Timer | undefined } | null = null;
+  #wakeTimer: { readonly atUs: number; readonly timer: Timer } | null = null;
+  #term: { readonly controller: AbortController; readonly resumeWatch: Timer | undefined } | null =
+    null;
   #runningSignal: AbortSignal | null = null;
   #isStarted = false;
   #isWithdrawn = false;
@@ -47,7 +48,7 @@ export class Candidate {
   constructor(dependencies: CandidateDependencies, options: CandidateOptions) {
     this.#dependencies = dependencies;
     this.#options = options;
-    this.#core = new Candidacy({
+    this.#candidacy = new Candidacy({
       host: dependencies.self,
       name: options.name,
       ttlMs: options.ttlMs,
@@ -64,7 +65,7 @@ export class Candidate {
   }
 
   get awaitsCallback(): boolean {
-    return this.#core.awaitsCallback;
+    return this.#candidacy.awaitsCallback;
   }
 
   start(): void {
@@ -95,22 +96,24 @@ export class Candidate {
   #step(event: CandidacyEvent): void {
     const { applied, clock } = this.#dependencies;
     this.#lease = applied.machine.leases.get(this.#options.name);
-    this.#effects.push(...this.#core.step({ ...event, nowUs: clock.nowUs(), lease: this.#lease }));
-    this.#setTimer(this.#core.wakeUs);
+    this.#effects.push(
+      ...this.#candidacy.step({ ...event, nowUs: clock.nowUs(), lease: this.#lease }),
+    );
+    this.#setTimer(this.#candidacy.wakeUs);
     for (let next = this.#effects.shift(); next; next = this.#effects.shift()) this.#perform(next);
-    if (this.#core.wakeUs === null) this.#onReleased();
+    if (this.#candidacy.wakeUs === null) this.#onReleased();
   }
 
   #setTimer(atUs: number | null): void {
-    if (atUs === this.#wake?.atUs) return;
-    this.#wake?.timer.cancel();
+    if (atUs === this.#wakeTimer?.atUs) return;
+    this.#wakeTimer?.timer.cancel();
     const checkLease = (): void => this.#step({ type: 'look' });
-    this.#wake =
+    this.#wakeTimer =
       atUs === null ? null : { atUs, timer: this.#dependencies.clock.setTimer(atUs, checkLease) };
   }
 
   #checkLeaseIfDue(): void {
-    if (this.#wake !== null && this.#dependencies.clock.nowUs() >= this.#wake.atUs) {
+    if (this.#wakeTimer !== null && this.#dependencies.clock.nowUs() >= this.#wakeTimer.atUs) {
       this.#step({ type: 'look' });
     }
   }
@@ -128,7 +131,7 @@ export class Candidate {
         return this.#begin(effect.token);
       case 'abort': {
         const reason = this.#stopReason ?? termEndedError(this.#options.name, effect.why);
-        this.#term?.watch?.cancel();
+        this.#term?.resumeWatch?.cancel();
         return this.#term?.controller.abort(reason);
       }
       case 'end':
@@ -138,15 +141,15 @@ export class Candidate {
 
   #begin(token: number): void {
     const { applied, clock } = this.#dependencies;
-    const controller = guardedController((thrown) =>
+    const controller = guardedAbortController((thrown) =>
       this.#dependencies.onException(
-        handlerFailed(`an abort listener of the term of "${this.#options.name}"`, thrown),
+        handlerFailedError(`an abort listener of the term of "${this.#options.name}"`, thrown),
       ),
     );
     const checkLease = (): void => this.#checkLeaseIfDue();
-    this.#term = { controller, watch: clock.onResume?.(checkLease) };
+    this.#term = { controller, resumeWatch: clock.onResume?.(checkLease) };
     const cluster = applied.machine.upgrade.identity ?? '';
-    const term = termOf(
+    const term = createTerm(
       { name: this.#options.name, token, cluster },
       controller.signal,
       checkLease,
@@ -166,7 +169,7 @@ export class Candidate {
       this.logChanged();
       hasFailed = !isCausedByTermEnd(thrown, signal);
       if (hasFailed)
-        this.#dependencies.onException(handlerFailed(`the holder of "${name}"`, thrown));
+        this.#dependencies.onException(handlerFailedError(`the holder of "${name}"`, thrown));
     }
     this.#step({ type: 'returned', hasFailed });
   }

@@ -2,7 +2,7 @@
 import type { ElectOptions, Term } from '../../../api.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import { LEASE_LIMITS } from '../../../ports/ownership/collections.ts';
-import { CLEAN_UP_US } from '../../../protocols/elections/candidacy.ts';
+import { CALLBACK_CLEAN_UP_US } from '../../../protocols/elections/candidacy.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { integerInRange } from '../../../util/input/number.ts';
 import { callable, record, type Validator, validateInput } from '../../../util/input/validator.ts';
@@ -10,18 +10,18 @@ import type { ProtocolDependencies } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { collectionName } from '../documents/arguments.ts';
-import type { IsSuperseded, Succession } from '../succession.ts';
+import type { ActorRestartTracker, IsSuperseded } from '../succession.ts';
 import { Candidate, type CandidateDependencies } from './candidate.ts';
 import { noLeasesUnderPbftError } from './obstacles.ts';
 import { LeaseProposer } from './proposer.ts';
-import { runningTerms } from './term.ts';
+import { activeTermCheckByLog } from './term.ts';
 
 /** A term then ends before a call on documents times out because its host is cut off. */
 const DEFAULT_TTL_MS = 10_000;
-const TTL = integerInRange({ min: 100, max: LEASE_LIMITS.ttlMs });
-const STOP_US = CLEAN_UP_US + 500_000;
+const TTL_VALIDATOR = integerInRange({ min: 100, max: LEASE_LIMITS.ttlMs });
+const STOP_TIMEOUT_US = CALLBACK_CLEAN_UP_US + 500_000;
 
-const option: Validator<unknown> = {
+const electOptionName: Validator<unknown> = {
   allowed: 'ttlMs or signal',
   read: (key) => (key === 'ttlMs' || key === 'signal' ? key : null),
 };
@@ -31,16 +31,16 @@ export class Elections {
   /** By name: the active candidate, and at most one that waits for it to end. */
   readonly #candidates = new Map<string, readonly Candidate[]>();
   /** Each resolves the promise of a call. */
-  readonly #open = new Set<() => void>();
-  readonly #succession: Succession;
-  readonly #isSuperseded = new WeakMap<Candidate, IsSuperseded>();
-  #isCheckDue = false;
+  readonly #pendingResolvers = new Set<() => void>();
+  readonly #succession: ActorRestartTracker;
+  readonly #supersededChecks = new WeakMap<Candidate, IsSuperseded>();
+  #isLeaseCheckQueued = false;
   #isStopped = false;
 
   constructor(
     dependencies: ProtocolDependencies,
     { onException }: EmbedderDependencies,
-    succession: Succession,
+    succession: ActorRestartTracker,
   ) {
     this.#succession = succession;
     const { self, applied, clock } = dependencies;
@@ -52,22 +52,22 @@ export class Elections {
       proposer: new LeaseProposer(dependencies),
     };
     applied.entryListeners.push(() => this.#logChanged());
-    runningTerms.set(applied, (name) => this.#candidatesFor(name)[0]?.isInTerm === true);
+    activeTermCheckByLog.set(applied, (name) => this.#candidatesFor(name)[0]?.isInTerm === true);
   }
 
   elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void> {
     validateInput(collectionName, 'the name of an election', name);
-    const { ttlMs, signal } = acceptOptions(options);
+    const { ttlMs, signal } = acceptElectOptions(options);
     validateInput(callable, `the callback of the election "${name}"`, callback);
     if (this.#isStopped || signal?.aborted) return Promise.resolve();
     for (const each of this.#candidatesFor(name))
-      if (this.#isSuperseded.get(each)?.()) each.withdraw();
+      if (this.#supersededChecks.get(each)?.()) each.withdraw();
     this.#checkCanJoinElection(name);
     return new Promise((resolve) => {
       const withdraw = (): void => candidate.withdraw();
       const finish = (): void => {
         signal?.removeEventListener('abort', withdraw);
-        this.#open.delete(finish);
+        this.#pendingResolvers.delete(finish);
         resolve();
       };
       const onEnd = (): void => {
@@ -76,19 +76,19 @@ export class Elections {
         finish();
       };
       const candidate = new Candidate(this.#dependencies, { name, ttlMs, callback, onEnd });
-      this.#isSuperseded.set(candidate, this.#succession.markNamed());
-      this.#open.add(finish);
+      this.#supersededChecks.set(candidate, this.#succession.markNamed());
+      this.#pendingResolvers.add(finish);
       signal?.addEventListener('abort', withdraw, { once: true });
       this.#setCandidates(name, [...this.#candidatesFor(name), candidate]);
     });
   }
 
   warnings(): readonly string[] {
-    const stuck = [...this.#candidates].filter(([, [active]]) => active?.awaitsCallback);
+    const stuckElections = [...this.#candidates].filter(([, [active]]) => active?.awaitsCallback);
     const why = 'the callback of its last term has not returned, although its signal is aborted';
     return [
       ...this.#dependencies.proposer.warnings,
-      ...stuck.map(([name]) => `this host is no candidate for "${name}": ${why}`),
+      ...stuckElections.map(([name]) => `this host is no candidate for "${name}": ${why}`),
     ];
   }
 
@@ -96,20 +96,20 @@ export class Elections {
   async stop(): Promise<void> {
     this.#isStopped = true;
     const { self, clock, proposer } = this.#dependencies;
-    if (this.#open.size > 0 || proposer.isBusy) {
+    if (this.#pendingResolvers.size > 0 || proposer.isBusy) {
       const reason = new DwcpError('ERR_DWCP_CLOSED', `node "${self}" was stopped`, {
         hint: 'Use the node that the next startNode returns.',
       });
       const stops = [...this.#candidates.values()].flat().map((each) => each.stop(reason));
-      let limit: Timer | undefined;
+      let timeoutTimer: Timer | undefined;
       await new Promise<void>((resolve) => {
-        limit = clock.setTimer(clock.nowUs() + STOP_US, resolve);
+        timeoutTimer = clock.setTimer(clock.nowUs() + STOP_TIMEOUT_US, resolve);
         void Promise.all(stops).then(() => proposer.drain().then(resolve));
       });
-      limit?.cancel();
+      timeoutTimer?.cancel();
     }
     proposer.close();
-    for (const finish of this.#open) finish();
+    for (const finish of this.#pendingResolvers) finish();
   }
 
   #checkCanJoinElection(name: string): void {
@@ -139,22 +139,26 @@ export class Elections {
   }
 
   #logChanged(): void {
-    if (this.#candidates.size === 0 || this.#isCheckDue) return;
-    this.#isCheckDue = true;
+    if (this.#candidates.size === 0 || this.#isLeaseCheckQueued) return;
+    this.#isLeaseCheckQueued = true;
     // The embedder's code must not run inside the state machine.
     void Promise.resolve().then(() => {
-      this.#isCheckDue = false;
+      this.#isLeaseCheckQueued = false;
       for (const [active] of this.#candidates.values()) active?.logChanged();
     });
   }
 }
 
-function acceptOptions(options: unknown = {}): { ttlMs: number; signal: AbortSignal | undefined } {
+function acceptElectOptions(options: unknown = {}): {
+  ttlMs: number;
+  signal: AbortSignal | undefined;
+} {
   const acceptedOptions = validateInput(record, 'the options of elect', options);
-  for (const key of Object.keys(acceptedOptions)) validateInput(option, 'an option of elect', key);
+  for (const key of Object.keys(acceptedOptions))
+    validateInput(electOptionName, 'an option of elect', key);
   const { ttlMs = DEFAULT_TTL_MS, signal } = acceptedOptions;
   return {
-    ttlMs: validateInput(TTL, 'ttlMs', ttlMs),
+    ttlMs: validateInput(TTL_VALIDATOR, 'ttlMs', ttlMs),
     signal: acceptCallOptions({ signal }).signal,
   };
 }

@@ -3,15 +3,15 @@ import { LEASE_LIMITS, type LeaseChange } from '../../../ports/ownership/collect
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 
-const FIRST_START_US = 10_000_000;
+const FIRST_START_GRACE_US = 10_000_000;
 
 /**
  * An error needs an operator, whereas `passing` ends by itself or with the return of a quorum. The
- * host has wanted a lease since `sinceUs`.
+ * host has wanted a lease since `wantedSinceUs`.
  */
 export function leaseChangeObstacle(
   change: LeaseChange,
-  sinceUs: number,
+  wantedSinceUs: number,
   { ownership, applied, clock }: ProtocolDependencies,
 ): DwcpError | 'passing' | null {
   const { machine } = applied;
@@ -23,7 +23,7 @@ export function leaseChangeObstacle(
     if (hostsWithoutLeases.length > 0) {
       // The hosts of a new cluster start one after another, which is no fault.
       const isStarting = hostsWithoutLeases.every((host) => machine.bootOf(host) === null);
-      return isStarting && clock.nowUs() < sinceUs + FIRST_START_US
+      return isStarting && clock.nowUs() < wantedSinceUs + FIRST_START_GRACE_US
         ? 'passing'
         : upgradeRequiredError(hostsWithoutLeases);
     }

@@ -14,14 +14,14 @@ export interface Proposal {
   readonly done: (isApplied: boolean, sentUs: number) => void;
 }
 
-const RETRY_US = 50_000;
+const PROPOSAL_RETRY_US = 50_000;
 
 export class LeaseProposer {
   readonly #dependencies: ProtocolDependencies;
-  readonly #waiting = new Map<string, Proposal>();
+  readonly #queuedProposals = new Map<string, Proposal>();
   /** The messages of the obstacles that were reported and still exist. */
   #reportedObstacles: readonly string[] = [];
-  #sinceUs = 0;
+  #firstSubmittedAtUs = 0;
   #sequence = 0;
   #isProposing = false;
   #isClosed = false;
@@ -37,16 +37,16 @@ export class LeaseProposer {
   }
 
   get isBusy(): boolean {
-    return this.#isProposing || this.#waiting.size > 0;
+    return this.#isProposing || this.#queuedProposals.size > 0;
   }
 
   submit(proposal: Proposal): void {
     const { type, name } = proposal.change;
-    this.#sinceUs ||= this.#dependencies.clock.nowUs();
-    this.#waiting.delete(name);
+    this.#firstSubmittedAtUs ||= this.#dependencies.clock.nowUs();
+    this.#queuedProposals.delete(name);
     // Releases outlive their candidacies, so they could pile up. Without one, the lease expires.
-    if (type === 'release' && this.#waiting.size >= LEASE_LIMITS.candidacies) return;
-    this.#waiting.set(name, proposal);
+    if (type === 'release' && this.#queuedProposals.size >= LEASE_LIMITS.candidacies) return;
+    this.#queuedProposals.set(name, proposal);
     this.#scheduleProposals(0);
   }
 
@@ -72,33 +72,38 @@ export class LeaseProposer {
   }
 
   #proposeDue(): void {
-    const due: Proposal[] = [];
+    const dueProposals: Proposal[] = [];
     const obstacles: DwcpError[] = [];
-    for (const proposal of this.#waiting.values()) {
-      const obstacle = leaseChangeObstacle(proposal.change, this.#sinceUs, this.#dependencies);
-      if (obstacle === null) due.push(proposal);
+    for (const proposal of this.#queuedProposals.values()) {
+      const obstacle = leaseChangeObstacle(
+        proposal.change,
+        this.#firstSubmittedAtUs,
+        this.#dependencies,
+      );
+      if (obstacle === null) dueProposals.push(proposal);
       else if (obstacle === 'passing') continue;
-      else if (proposal.change.type === 'release') this.#waiting.delete(proposal.change.name);
+      else if (proposal.change.type === 'release')
+        this.#queuedProposals.delete(proposal.change.name);
       else obstacles.push(obstacle);
     }
-    if (due.length > 0) this.#propose(due);
+    if (dueProposals.length > 0) this.#propose(dueProposals);
     else this.#onIdle();
-    if (this.#waiting.size > 0) this.#scheduleProposals(RETRY_US);
+    if (this.#queuedProposals.size > 0) this.#scheduleProposals(PROPOSAL_RETRY_US);
     this.#report(obstacles);
   }
 
-  #propose(due: readonly Proposal[]): void {
+  #propose(dueProposals: readonly Proposal[]): void {
     const { self: host, group, ownership, applied, clock } = this.#dependencies;
-    const changes = due.map(({ change }) => change);
-    for (const { name } of changes) this.#waiting.delete(name);
+    const changes = dueProposals.map(({ change }) => change);
+    for (const { name } of changes) this.#queuedProposals.delete(name);
     this.#isProposing = true;
     this.#sequence += 1;
     const sequence = this.#sequence;
     const sentUs = clock.nowUs();
-    const answered = (isOk: boolean): void => {
+    const onAnswer = (isOk: boolean): void => {
       this.#isProposing = false;
       this.#scheduleProposals(0);
-      for (const { change, done } of due) {
+      for (const { change, done } of dueProposals) {
         const lease = applied.machine.leases.get(change.name);
         done(isOk && lease?.host === host && lease.sequence === sequence, sentUs);
       }
@@ -107,15 +112,17 @@ export class LeaseProposer {
     ownership.propose(
       { type: 'leases', host, bootCount: group.bootCount, sequence, changes },
       null,
-      (outcome) => void Promise.resolve(outcome.ok && outcome.value.ok).then(answered),
+      (outcome) => void Promise.resolve(outcome.ok && outcome.value.ok).then(onAnswer),
     );
   }
 
   #report(obstacles: readonly DwcpError[]): void {
-    const byText = new Map(obstacles.map((error) => [`${error.message}. ${error.hint}`, error]));
+    const obstaclesByText = new Map(
+      obstacles.map((error) => [`${error.message}. ${error.hint}`, error]),
+    );
     const lastReported = this.#reportedObstacles;
-    this.#reportedObstacles = [...byText.keys()];
-    for (const [text, error] of byText) {
+    this.#reportedObstacles = [...obstaclesByText.keys()];
+    for (const [text, error] of obstaclesByText) {
       if (lastReported.includes(text)) continue;
       this.#dependencies.log({ code: error.code }, text);
       this.#dependencies.view.events$.next({ type: 'fault', error });

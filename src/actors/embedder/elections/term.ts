@@ -1,9 +1,9 @@
 /** The signal and the lease of one term, and the errors that its end causes. */
 import type { Lease, Term } from '../../../api.ts';
-import type { TermEnd } from '../../../protocols/elections/candidacy.ts';
+import type { TermEndReason } from '../../../protocols/elections/candidacy.ts';
 import { DwcpError, type ErrorCode, isAbortError } from '../../../util/errors.ts';
 
-const TERM_END_REASONS: Readonly<Record<TermEnd, string>> = {
+const TERM_END_REASONS: Readonly<Record<TermEndReason, string>> = {
   expired: 'this host could not renew it in time',
   deposed: 'the cluster has ended its term',
   failed: 'the callback threw',
@@ -17,36 +17,36 @@ const TERM_END_ERROR_CODES: readonly ErrorCode[] = [
 ];
 
 /** For each node's log: whether the callback of an election has a term there right now. */
-export const runningTerms: WeakMap<object, (name: string) => boolean> = new WeakMap();
+export const activeTermCheckByLog: WeakMap<object, (name: string) => boolean> = new WeakMap();
 
-const signals = new WeakMap<Lease, AbortSignal>();
+const termSignalByLease = new WeakMap<Lease, AbortSignal>();
 
 /**
  * After a pause of the process, the holder's code may run before any timer. So whoever asks the
  * signal whether it is aborted first makes `checkLease` read the clock.
  */
-export function termOf(lease: Lease, signal: AbortSignal, checkLease: () => void): Term {
-  const fresh = (key: keyof AbortSignal): PropertyDescriptor => ({
+export function createTerm(lease: Lease, signal: AbortSignal, checkLease: () => void): Term {
+  const leaseCheckingGetter = (key: keyof AbortSignal): PropertyDescriptor => ({
     get: () => {
       if (!Reflect.get(AbortSignal.prototype, 'aborted', signal)) checkLease();
       return Reflect.get(AbortSignal.prototype, key, signal);
     },
   });
   Object.defineProperties(signal, {
-    aborted: fresh('aborted'),
-    reason: fresh('reason'),
-    throwIfAborted: fresh('throwIfAborted'),
+    aborted: leaseCheckingGetter('aborted'),
+    reason: leaseCheckingGetter('reason'),
+    throwIfAborted: leaseCheckingGetter('throwIfAborted'),
   });
-  signals.set(lease, signal);
+  termSignalByLease.set(lease, signal);
   return { signal, lease: Object.freeze(lease) };
 }
 
 /** False for a copy of a lease, about which only the log can decide. */
-export function isKnownToBeOver(lease: Lease): boolean {
-  return signals.get(lease)?.aborted === true;
+export function isLeaseKnownLost(lease: Lease): boolean {
+  return termSignalByLease.get(lease)?.aborted === true;
 }
 
-export function termEndedError(name: string, why: TermEnd): DwcpError {
+export function termEndedError(name: string, why: TermEndReason): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LEASE_LOST',
     `the lease "${name}" is lost: ${TERM_END_REASONS[why]}`,

@@ -22,7 +22,7 @@ export class Acceptor {
     this.handler = handler;
     this.#signal = signal;
     this.#unregister = unregister;
-    signal?.addEventListener('abort', this.#abort);
+    signal?.addEventListener('abort', this.#onAbort);
   }
 
   /** Stops accepting. The open streams go on. */
@@ -41,13 +41,13 @@ export class Acceptor {
     this.#releaseSignal();
   }
 
-  readonly #abort = (): void => {
+  readonly #onAbort = (): void => {
     this.close();
     for (const reader of this.#readers) reader.abort(this.#signal?.reason);
   };
 
   #releaseSignal(): void {
     if (this.#isAccepting || this.#readers.size > 0) return;
-    this.#signal?.removeEventListener('abort', this.#abort);
+    this.#signal?.removeEventListener('abort', this.#onAbort);
   }
 }

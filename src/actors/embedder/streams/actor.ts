@@ -12,14 +12,14 @@ import {
   type StreamsInput,
 } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
-import { nextBeatUs } from '../../../util/beat.ts';
+import { nextAlignedTickUs } from '../../../util/beat.ts';
 import { type DwcpError, outcomeOf } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
 import { EMBEDDER_FEATURE, olderReleaseError } from '../feature.ts';
 import type { Acceptor } from './acceptor.ts';
-import type { EndDependencies } from './ends.ts';
+import type { StreamEndDependencies } from './ends.ts';
 import { StreamReader } from './reader.ts';
 import { decodeStreamMessage, encodeStreamMessage } from './wire.ts';
 import type { StreamWriter } from './writer.ts';
@@ -39,18 +39,18 @@ export type StreamsActorMessage =
 export interface StreamsActorDependencies extends Pick<ProtocolDependencies, 'send' | 'group'> {
   readonly options: Omit<StreamsOptions, 'hasHandler'>;
   readonly acceptors: ReadonlyMap<string, Acceptor>;
-  readonly endDependencies: (end: StreamEnd, name: string) => EndDependencies;
-  readonly report: EndDependencies['report'];
+  readonly endDependencies: (end: StreamEnd, name: string) => StreamEndDependencies;
+  readonly report: StreamEndDependencies['sendToCore'];
 }
 
 type Context = ActorContext<StreamsActorMessage>;
 
-const BEAT_US = 1_000_000;
+const HEARTBEAT_INTERVAL_US = 1_000_000;
 const STOP_WAIT_US = 500_000;
 /** The unacknowledged bytes of one stream. */
 const WINDOW_BYTES = 8 * 2 ** 20;
 /** Migrations and state transfers count their epochs up from 1, so their names never collide. */
-const EPOCH = 2 ** 32 - 1;
+const STREAM_TRANSFER_EPOCH = 2 ** 32 - 1;
 
 export class StreamsActor {
   readonly #dependencies: StreamsActorDependencies;
@@ -133,7 +133,7 @@ export class StreamsActor {
       case 'needLink':
         return this.#dependencies.group.needLink(effect.peer);
       case 'scheduleBeat': {
-        const atUs = nextBeatUs(context.nowUs(), BEAT_US);
+        const atUs = nextAlignedTickUs(context.nowUs(), HEARTBEAT_INTERVAL_US);
         return context.setTimer('beat', atUs, { type: 'input', input: { type: 'beat' } });
       }
       case 'read':
@@ -169,7 +169,12 @@ export class StreamsActor {
     assert(link !== undefined, 'the core opens pipes only on links that are up');
     const onFailure = (error: DwcpError): void =>
       this.#dependencies.report({ type: 'broke', end, error });
-    const options = { transferId: end.id, epoch: EPOCH, windowBytes: WINDOW_BYTES, onFailure };
+    const options = {
+      transferId: end.id,
+      epoch: STREAM_TRANSFER_EPOCH,
+      windowBytes: WINDOW_BYTES,
+      onFailure,
+    };
     const opened = outcomeOf(() => open(link, options));
     if (!opened.ok) onFailure(opened.error);
   }

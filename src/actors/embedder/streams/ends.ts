@@ -6,11 +6,11 @@ import type { StreamEnd, StreamsInput } from '../../../protocols/streams/types.t
 import type { DwcpError } from '../../../util/errors.ts';
 import { runGuarded } from '../guarded.ts';
 
-export interface EndDependencies {
+export interface StreamEndDependencies {
   readonly end: StreamEnd;
-  readonly title: StreamLabel;
+  readonly label: StreamLabel;
   /** Passes an input to the core. It is never refused. */
-  readonly report: (input: StreamsInput) => void;
+  readonly sendToCore: (input: StreamsInput) => void;
   readonly isStopped: () => boolean;
   readonly onException: (error: DwcpError) => void;
 }

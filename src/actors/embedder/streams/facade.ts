@@ -13,10 +13,10 @@ import type { PeerEvent } from '../../router.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
-import type { Succession } from '../succession.ts';
+import type { ActorRestartTracker } from '../succession.ts';
 import { Acceptor } from './acceptor.ts';
 import { StreamsActor, type StreamsActorMessage } from './actor.ts';
-import type { EndDependencies } from './ends.ts';
+import type { StreamEndDependencies } from './ends.ts';
 import { encodeHeader } from './header.ts';
 import { streamName } from './name.ts';
 import type { StreamHandler } from './reader.ts';
@@ -24,7 +24,7 @@ import { StreamWriter } from './writer.ts';
 
 export type StreamsSettings = Pick<StartNodeOptions, 'id' | 'resumeGraceMs'>;
 
-const PREFIX = 'streams';
+const STREAMS_PATH_PREFIX = 'streams';
 const MAILBOX_LIMIT = 4_096;
 /** How long `open` waits for a link that is down, unless the caller sets `timeoutMs`. */
 const LINK_WAIT_MS = 10_000;
@@ -32,22 +32,22 @@ const LINK_WAIT_MS = 10_000;
 export class EmbedderStreams {
   readonly protocols: readonly Protocol[] = [
     {
-      prefix: PREFIX,
+      routePrefix: STREAMS_PATH_PREFIX,
       feature: EMBEDDER_FEATURE,
       spawn: (host, dependencies) => this.#spawn(host, dependencies),
     },
   ];
   readonly #settings: StreamsSettings;
-  readonly #succession: Succession;
+  readonly #succession: ActorRestartTracker;
   readonly #acceptors = new Map<string, Acceptor>();
   #isStopped = false;
   #spawned: { readonly actor: StreamsActor; readonly dependencies: ProtocolDependencies } | null =
     null;
   /** Delivers a message even to a full mailbox, which only peers' messages can fill. */
-  #deliver: (message: StreamsActorMessage) => void = () => {};
+  #deliverToActor: (message: StreamsActorMessage) => void = () => {};
   #onException: EmbedderDependencies['onException'] = () => {};
 
-  constructor(settings: StreamsSettings, succession: Succession) {
+  constructor(settings: StreamsSettings, succession: ActorRestartTracker) {
     this.#settings = settings;
     this.#succession = succession;
   }
@@ -64,7 +64,7 @@ export class EmbedderStreams {
   async stop(): Promise<void> {
     this.#isStopped = true;
     if (this.#spawned?.actor.hasStreams !== true) return;
-    await new Promise<void>((done) => this.#deliver({ type: 'stop', done }));
+    await new Promise<void>((done) => this.#deliverToActor({ type: 'stop', done }));
   }
 
   async #open(
@@ -83,21 +83,23 @@ export class EmbedderStreams {
         hint: 'Call the handler directly, with a PassThrough stream.',
       });
     }
-    const id = this.#spawned.dependencies.random.stream(PREFIX).below(Number.MAX_SAFE_INTEGER);
+    const id = this.#spawned.dependencies.random
+      .stream(STREAMS_PATH_PREFIX)
+      .below(Number.MAX_SAFE_INTEGER);
     const end: StreamEnd = { peer, side: 'writer', id };
     const linkWaitMs = options.timeoutMs === undefined ? LINK_WAIT_MS : Number.POSITIVE_INFINITY;
-    let opening: Writable | undefined;
+    let openingStream: Writable | undefined;
     try {
       const stream = await calls.begin<Writable>((done) => {
         const writer = new StreamWriter(this.#endDependencies(end, name), done);
-        opening = writer.stream;
+        openingStream = writer.stream;
         const input = { type: 'open', end, name, header, linkWaitMs } as const;
-        this.#deliver({ type: 'open', input, writer });
+        this.#deliverToActor({ type: 'open', input, writer });
       }, options);
       const destroy = (error: DwcpError): void => void stream.destroy(error);
       return stream.once('close', onAbortOrTimeout({ signal: options.signal }, destroy));
     } catch (error) {
-      opening?.destroy(error as Error);
+      openingStream?.destroy(error as Error);
       throw error;
     }
   }
@@ -135,14 +137,14 @@ export class EmbedderStreams {
       options: { self, graceMs: resumeGraceMs, isMember: dependencies.group.mayBeMember },
       acceptors: this.#acceptors,
       endDependencies: (end, name) => this.#endDependencies(end, name),
-      report: this.#report,
+      report: this.#sendToCore,
     });
     this.#spawned = { actor, dependencies };
     const ref = host.spawn<null, StreamsActorMessage>({
-      name: PREFIX,
+      name: STREAMS_PATH_PREFIX,
       mailboxLimit: MAILBOX_LIMIT,
       initialState: (context) => {
-        this.#deliver = (message) => context.completion(() => message)(succeeded(undefined));
+        this.#deliverToActor = (message) => context.completion(() => message)(succeeded(undefined));
         return null;
       },
       behavior: (state, message, context) => {
@@ -152,25 +154,26 @@ export class EmbedderStreams {
       onStop: () => actor.close(),
     });
     // Until the actor's first turn, no peer is linked.
-    this.#deliver = (message) => void ref.tell(message);
+    this.#deliverToActor = (message) => void ref.tell(message);
     // Peers repeat their messages, but a link's change is reported only once.
     const tell: ActorRef<PeerEvent>['tell'] = (message) => {
       if (message.type === 'envelope') return ref.tell(message);
-      this.#deliver(message);
+      this.#deliverToActor(message);
       return 'accepted';
     };
     return { path: ref.path, incarnation: ref.incarnation, tell };
   }
 
-  readonly #report = (input: StreamsInput): void => this.#deliver({ type: 'input', input });
+  readonly #sendToCore = (input: StreamsInput): void =>
+    this.#deliverToActor({ type: 'input', input });
 
-  #endDependencies(end: StreamEnd, name: string): EndDependencies {
+  #endDependencies(end: StreamEnd, name: string): StreamEndDependencies {
     const { id: self } = this.#settings;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
     return {
       end,
-      title: { name, from, to },
-      report: this.#report,
+      label: { name, from, to },
+      sendToCore: this.#sendToCore,
       isStopped: () => this.#isStopped,
       onException: this.#onException,
     };

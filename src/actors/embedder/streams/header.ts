@@ -2,8 +2,8 @@
 import { STREAM_LIMITS } from '../../../protocols/streams/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { textOf } from '../actors/codec.ts';
-import { jsonOf } from '../json.ts';
+import { describeThrown } from '../actors/codec.ts';
+import { toBoundedJson } from '../json.ts';
 
 const { headerBytes } = STREAM_LIMITS;
 
@@ -11,12 +11,16 @@ const { headerBytes } = STREAM_LIMITS;
 export function encodeHeader(header: unknown): string {
   let text: string | null;
   try {
-    text = jsonOf(header, 'header', headerBytes);
+    text = toBoundedJson(header, 'header', headerBytes);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_USAGE', `the header of a stream is invalid: ${textOf(cause)}`, {
-      cause,
-      hint: 'Make it of plain objects, arrays, strings, finite numbers, booleans and null.',
-    });
+    throw new DwcpError(
+      'ERR_DWCP_USAGE',
+      `the header of a stream is invalid: ${describeThrown(cause)}`,
+      {
+        cause,
+        hint: 'Make it of plain objects, arrays, strings, finite numbers, booleans and null.',
+      },
+    );
   }
   if (text !== null) return text;
   const what = `the header of a stream is larger than ${formatBytes(headerBytes)} of JSON`;
@@ -27,9 +31,11 @@ export function encodeHeader(header: unknown): string {
 }
 
 /** Whether a peer's text holds a value that `encodeHeader` accepts. */
-export function isHeader(text: string): boolean {
+export function isValidHeaderJson(text: string): boolean {
   try {
-    return text.length <= headerBytes && jsonOf(JSON.parse(text), 'header', headerBytes) !== null;
+    return (
+      text.length <= headerBytes && toBoundedJson(JSON.parse(text), 'header', headerBytes) !== null
+    );
   } catch {
     return false;
   }

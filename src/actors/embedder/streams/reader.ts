@@ -7,29 +7,29 @@ import type { IncomingStream } from '../../../api.ts';
 import type { PipeReader } from '../../../ports/transport.ts';
 import { type Failure, failure, streamError } from '../../../protocols/streams/failures.ts';
 import { DwcpError, isAbortError } from '../../../util/errors.ts';
-import { textOf } from '../actors/codec.ts';
-import { CAPTURE_REJECTIONS, containErrors, type EndDependencies } from './ends.ts';
+import { describeThrown } from '../actors/codec.ts';
+import { CAPTURE_REJECTIONS, containErrors, type StreamEndDependencies } from './ends.ts';
 
 export type StreamHandler = (incoming: IncomingStream) => unknown;
 
 const HIGH_WATER_BYTES = 64 * 1024;
 /** How far to follow an exception's causes, which may form a cycle. */
-const CAUSES_MAX = 8;
+const CAUSE_CHAIN_LENGTH_MAX = 8;
 
 export class StreamReader {
-  readonly #dependencies: EndDependencies;
+  readonly #dependencies: StreamEndDependencies;
   readonly #onClosed: () => void;
   readonly #stream: Readable;
   #pipe: PipeReader | null = null;
   #receivedBytes = 0;
   /** Null until the writer has ended the stream. */
-  #sizeBytes: number | null = null;
-  #hasReturned = false;
+  #finalSizeBytes: number | null = null;
+  #hasHandlerReturned = false;
   #wasAbandoned = false;
   /** Why this side ended the stream. A handler that passes one on, even wrapped, has no bug. */
-  readonly #reasons = new Set<unknown>();
+  readonly #ownAbortReasons = new Set<unknown>();
 
-  constructor(dependencies: EndDependencies, onClosed: () => void) {
+  constructor(dependencies: StreamEndDependencies, onClosed: () => void) {
     this.#dependencies = dependencies;
     this.#onClosed = onClosed;
     this.#stream = new Readable({
@@ -48,12 +48,12 @@ export class StreamReader {
   start(pipe: PipeReader, handler: StreamHandler, headerJson: string | undefined): void {
     this.#pipe = pipe;
     const header: unknown = headerJson === undefined ? undefined : JSON.parse(headerJson);
-    const incoming = { from: this.#dependencies.title.from, stream: this.#stream, header };
+    const incoming = { from: this.#dependencies.label.from, stream: this.#stream, header };
     Promise.resolve(incoming)
       .then(handler)
       .then(
         () => {
-          this.#hasReturned = true;
+          this.#hasHandlerReturned = true;
           this.#settle();
         },
         (thrown) => this.#onHandlerThrew(thrown),
@@ -71,7 +71,7 @@ export class StreamReader {
   /** Only the size ends the stream. A pipe that closes early therefore never looks like an end. */
   expect(sizeBytes: number): void {
     queueMicrotask(() => {
-      this.#sizeBytes = sizeBytes;
+      this.#finalSizeBytes = sizeBytes;
       this.#endIfComplete();
     });
   }
@@ -82,8 +82,9 @@ export class StreamReader {
    */
   checkAbandoned(): void {
     const stream = this.#stream;
-    const listeners = stream.listenerCount('data') + stream.listenerCount('readable');
-    const isUnread = this.#hasReturned && listeners === 0 && stream.readableFlowing !== true;
+    const listenerCount = stream.listenerCount('data') + stream.listenerCount('readable');
+    const isUnread =
+      this.#hasHandlerReturned && listenerCount === 0 && stream.readableFlowing !== true;
     const isAbandoned = !stream.readableEnded && (stream.destroyed || isUnread);
     if (isAbandoned && this.#wasAbandoned) this.#giveUp();
     this.#wasAbandoned = isAbandoned;
@@ -91,10 +92,10 @@ export class StreamReader {
 
   /** The signal of `accept` was aborted. */
   abort(reason: unknown): void {
-    const { end, title, report } = this.#dependencies;
-    this.#reasons.add(reason);
-    const cause = failure('ERR_DWCP_CANCELLED', `the handler on ${title.to} was aborted`);
-    report({ type: 'failed', end, failure: cause });
+    const { end, label, sendToCore } = this.#dependencies;
+    this.#ownAbortReasons.add(reason);
+    const cause = failure('ERR_DWCP_CANCELLED', `the handler on ${label.to} was aborted`);
+    sendToCore({ type: 'failed', end, failure: cause });
   }
 
   close(error: DwcpError | null): void {
@@ -105,17 +106,17 @@ export class StreamReader {
   }
 
   #endIfComplete(): void {
-    if (this.#sizeBytes === null || this.#receivedBytes < this.#sizeBytes) return;
-    if (this.#receivedBytes === this.#sizeBytes) return void this.#stream.push(null);
-    const { from } = this.#dependencies.title;
+    if (this.#finalSizeBytes === null || this.#receivedBytes < this.#finalSizeBytes) return;
+    if (this.#receivedBytes === this.#finalSizeBytes) return void this.#stream.push(null);
+    const { from } = this.#dependencies.label;
     this.#fail(failure('ERR_DWCP_PROTOCOL', `${from} sent more bytes than it announced`));
   }
 
   /** A destroyed stream waits for its handler, whose exception says more than the destruction. */
   #settle(): void {
-    if (!this.#hasReturned || !this.#stream.destroyed) return;
+    if (!this.#hasHandlerReturned || !this.#stream.destroyed) return;
     if (!this.#stream.readableEnded) return this.#giveUp();
-    this.#dependencies.report({ type: 'succeeded', end: this.#dependencies.end });
+    this.#dependencies.sendToCore({ type: 'succeeded', end: this.#dependencies.end });
   }
 
   #giveUp(): void {
@@ -123,13 +124,13 @@ export class StreamReader {
     const what = destroyed
       ? 'destroyed it before its end'
       : 'returned without reading it to its end';
-    this.#fail(this.#handlerFailure(errored ? `${what}: ${textOf(errored)}` : what));
+    this.#fail(this.#handlerFailure(errored ? `${what}: ${describeThrown(errored)}` : what));
   }
 
   #onHandlerThrew(cause: unknown): void {
-    if (causesOf(cause).some((each) => this.#isExpected(each))) return;
-    const failed = this.#handlerFailure(`threw: ${textOf(cause)}`);
-    const { code, message } = streamError(this.#dependencies.title, failed);
+    if (causeChainOf(cause).some((each) => this.#isExpected(each))) return;
+    const failed = this.#handlerFailure(`threw: ${describeThrown(cause)}`);
+    const { code, message } = streamError(this.#dependencies.label, failed);
     this.#fail(failed);
     this.#dependencies.onException(
       new DwcpError(code, message, { cause, hint: 'Fix the handler.' }),
@@ -137,38 +138,45 @@ export class StreamReader {
   }
 
   #isExpected(thrown: unknown): boolean {
-    return this.#reasons.has(thrown) || (this.#dependencies.isStopped() && isInterruption(thrown));
+    return (
+      this.#ownAbortReasons.has(thrown) ||
+      (this.#dependencies.isStopped() && isShutdownError(thrown))
+    );
   }
 
   #handlerFailure(what: string): Failure {
     return failure(
       'ERR_DWCP_HANDLER_FAILED',
-      `the handler on ${this.#dependencies.title.to} ${what}`,
+      `the handler on ${this.#dependencies.label.to} ${what}`,
     );
   }
 
   #fail(cause: Failure): void {
-    const { end, title, report } = this.#dependencies;
-    report({ type: 'failed', end, failure: cause });
-    queueMicrotask(() => this.#destroy(streamError(title, cause)));
+    const { end, label, sendToCore } = this.#dependencies;
+    sendToCore({ type: 'failed', end, failure: cause });
+    queueMicrotask(() => this.#destroy(streamError(label, cause)));
   }
 
   #destroy(error: DwcpError): void {
-    this.#reasons.add(error);
+    this.#ownAbortReasons.add(error);
     this.#stream.destroy(error);
   }
 }
 
 /** What a handler's own calls reject with when the node stops. */
-function isInterruption(thrown: unknown): boolean {
+function isShutdownError(thrown: unknown): boolean {
   if (thrown instanceof DwcpError) return thrown.code === 'ERR_DWCP_CLOSED';
   return isAbortError(thrown);
 }
 
 /** An exception, its cause, and so on. */
-function causesOf(thrown: unknown): readonly unknown[] {
+function causeChainOf(thrown: unknown): readonly unknown[] {
   const causes = [thrown];
-  for (let last = thrown; last instanceof Error && causes.length < CAUSES_MAX; last = last.cause) {
+  for (
+    let last = thrown;
+    last instanceof Error && causes.length < CAUSE_CHAIN_LENGTH_MAX;
+    last = last.cause
+  ) {
     causes.push(last.cause);
   }
   return causes;

@@ -2,17 +2,20 @@
 import { dwcp } from '#wire';
 import { type Failure, failure } from '../../../protocols/streams/failures.ts';
 import type { StreamMessage } from '../../../protocols/streams/types.ts';
-import { isHeader } from './header.ts';
+import { isValidHeaderJson } from './header.ts';
 import { streamName } from './name.ts';
 
 /** See `StreamOpening` in `proto/streams.proto`. */
 const NAME_FOR_OLDER_RELEASES = 'dwcp: a stream with a header';
 
 export function encodeStreamMessage(message: StreamMessage): Uint8Array {
-  return dwcp.StreamMessage.encode({ id: message.id, [message.type]: stateOf(message) }).finish();
+  return dwcp.StreamMessage.encode({
+    id: message.id,
+    [message.type]: wirePayloadOf(message),
+  }).finish();
 }
 
-function stateOf(message: StreamMessage): object {
+function wirePayloadOf(message: StreamMessage): object {
   if ('failure' in message) return message.failure;
   if (message.type !== 'opening' || message.header === undefined) return message;
   return { name: NAME_FOR_OLDER_RELEASES, header: { name: message.name, json: message.header } };
@@ -44,7 +47,7 @@ function decodeOpening(id: number, opening: dwcp.IStreamOpening): StreamMessage 
   if (name === null) return null;
   if (!opening.header) return { id, type: 'opening', name };
   const header = opening.header.json ?? '';
-  return isHeader(header) ? { id, type: 'opening', name, header } : null;
+  return isValidHeaderJson(header) ? { id, type: 'opening', name, header } : null;
 }
 
 function failureOf({ code, reason, sawHeader }: dwcp.IStreamFailure): Failure {

@@ -3,12 +3,12 @@ import { Writable } from 'node:stream';
 import type { PipeWriter } from '../../../ports/transport.ts';
 import { describeStream, failure } from '../../../protocols/streams/failures.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { textOf } from '../actors/codec.ts';
+import { describeThrown } from '../actors/codec.ts';
 import {
   CAPTURE_REJECTIONS,
   containCallbacks,
   containErrors,
-  type EndDependencies,
+  type StreamEndDependencies,
 } from './ends.ts';
 
 /** Writes that wait together share a chunk of the transfer. */
@@ -18,35 +18,35 @@ type Callback = (error?: Error | null) => void;
 
 export class StreamWriter {
   readonly stream: Writable;
-  readonly #dependencies: EndDependencies;
+  readonly #dependencies: StreamEndDependencies;
   readonly #onOpened: Completion<Writable>;
   #pipe: PipeWriter | null = null;
-  #sizeBytes = 0;
+  #writtenBytes = 0;
   /** Node's callback for the write or the end that is in progress. */
-  #pending: Callback | null = null;
+  #pendingCallback: Callback | null = null;
 
-  constructor(dependencies: EndDependencies, onOpened: Completion<Writable>) {
+  constructor(dependencies: StreamEndDependencies, onOpened: Completion<Writable>) {
     this.#dependencies = dependencies;
     this.#onOpened = onOpened;
-    const { end, title, report } = dependencies;
+    const { end, label, sendToCore } = dependencies;
     this.stream = new Writable({
       ...CAPTURE_REJECTIONS,
       highWaterMark: HIGH_WATER_BYTES,
       writev: (chunks, callback) => {
-        this.#pending = callback;
+        this.#pendingCallback = callback;
         const pieces = chunks.map(({ chunk }): Buffer => chunk);
-        for (const { length } of pieces) this.#sizeBytes += length;
+        for (const { length } of pieces) this.#writtenBytes += length;
         this.#pipe?.write(pieces, () => this.#complete(null));
       },
       final: (callback) => {
-        this.#pending = callback;
-        report({ type: 'ended', end, sizeBytes: this.#sizeBytes });
+        this.#pendingCallback = callback;
+        sendToCore({ type: 'ended', end, sizeBytes: this.#writtenBytes });
       },
       destroy: (error, callback) => {
         // The pending write's callback is about to free the embedder to reuse its buffers.
         this.#pipe?.close();
-        const reason = `${title.from} destroyed it${error ? `: ${textOf(error)}` : ''}`;
-        report({ type: 'failed', end, failure: failure('ERR_DWCP_CANCELLED', reason) });
+        const reason = `${label.from} destroyed it${error ? `: ${describeThrown(error)}` : ''}`;
+        sendToCore({ type: 'failed', end, failure: failure('ERR_DWCP_CANCELLED', reason) });
         // Node calls no callback inside `destroy`, so neither do we.
         queueMicrotask(() => {
           this.#complete(error ?? streamDestroyedError(dependencies));
@@ -71,13 +71,13 @@ export class StreamWriter {
   }
 
   #complete(error: Error | null): void {
-    const callback = this.#pending;
-    this.#pending = null;
+    const callback = this.#pendingCallback;
+    this.#pendingCallback = null;
     callback?.(error);
   }
 
   #onCallbackThrew(cause: unknown): void {
-    const what = `a callback of ${describeStream(this.#dependencies.title)} threw: ${textOf(cause)}`;
+    const what = `a callback of ${describeStream(this.#dependencies.label)} threw: ${describeThrown(cause)}`;
     const hint = 'Fix the code that writes the stream.';
     const error = new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause, hint });
     this.#dependencies.onException(error);
@@ -85,8 +85,8 @@ export class StreamWriter {
   }
 }
 
-function streamDestroyedError({ title }: EndDependencies): DwcpError {
-  return new DwcpError('ERR_DWCP_CANCELLED', `${describeStream(title)} was destroyed`, {
+function streamDestroyedError({ label }: StreamEndDependencies): DwcpError {
+  return new DwcpError('ERR_DWCP_CANCELLED', `${describeStream(label)} was destroyed`, {
     hint: 'Open a new stream to send the data again.',
   });
 }

@@ -8,26 +8,29 @@ import { nothingToClaimError } from '../../migration/shell.ts';
 
 export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): DwcpError {
   const claimCommand = `dwcp vm claim ${shellQuote(vm)} --from ${owner} --host-is-fenced`;
-  const ifOff = `The VM may run there. Only if "${owner}" is off too: ${claimCommand}`;
-  const refused = (what: string, hint: string): DwcpError =>
+  const claimIfOffHint = `The VM may run there. Only if "${owner}" is off too: ${claimCommand}`;
+  const notOwnerError = (what: string, hint: string): DwcpError =>
     new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
   switch (refusal.type) {
     case 'ownVm':
       return nothingToClaimError(vm);
     case 'otherOwner':
-      return refused(
+      return notOwnerError(
         `"${vm}" is owned by "${owner}", not by the host that you named as powered off`,
-        ifOff,
+        claimIfOffHint,
       );
     case 'overtaken':
-      return refused(
+      return notOwnerError(
         `"${vm}" became owned by "${owner}" while the request to take it over was waiting`,
-        ifOff,
+        claimIfOffHint,
       );
     case 'ambiguous':
-      return refused(`"${vm}" was already claimed from "${refusal.absent}" by "${owner}"`, ifOff);
+      return notOwnerError(
+        `"${vm}" was already claimed from "${refusal.absent}" by "${owner}"`,
+        claimIfOffHint,
+      );
     case 'ownerAnswers':
-      return refused(
+      return notOwnerError(
         `"${vm}" is owned by "${owner}", whose agent answers: a VM can only be taken over from a host that is down`,
         'Migrate or stop the VM instead.',
       );

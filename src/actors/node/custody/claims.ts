@@ -35,7 +35,7 @@ export interface ClaimDependencies {
 }
 
 interface OpenClaim {
-  readonly core: Claim;
+  readonly machine: Claim;
   /** The link over which the VM's owner was last pinged, to check that it really is dead. */
   pingedLink: SessionLink | null;
   endPreparation?: () => void;
@@ -50,13 +50,13 @@ const PROPOSAL_TIMEOUT_MS = 5_000;
  * How long a claim waits for the link to the VM's owner to go down, before it is refused. This is
  * longer than it takes to detect a dead link in any link mode.
  */
-const OWNER_SILENCE_US = 17_000_000;
-const REVIEW_US = 100_000;
-const WAITING_MAX = 256;
+const OWNER_DOWN_TIMEOUT_US = 17_000_000;
+const CLAIM_REVIEW_INTERVAL_US = 100_000;
+const WAITING_CLAIMS_MAX = 256;
 
 export class Claims {
   readonly #dependencies: ClaimDependencies;
-  readonly #open = new Map<ClaimCommand, OpenClaim>();
+  readonly #openClaims = new Map<ClaimCommand, OpenClaim>();
 
   constructor(dependencies: ClaimDependencies) {
     this.#dependencies = dependencies;
@@ -66,12 +66,15 @@ export class Claims {
     const review = { type: 'review', nowUs: context.nowUs() } as const;
     switch (message.type) {
       case 'claim':
-        this.#open.set(message, { core: this.#newClaim(message, review.nowUs), pingedLink: null });
+        this.#openClaims.set(message, {
+          machine: this.#newClaim(message, review.nowUs),
+          pingedLink: null,
+        });
         return this.#step(message, review, context);
       case 'claimInput':
         return this.#step(message.command, message.input, context);
       case 'reviewClaims':
-        for (const command of [...this.#open.keys()]) this.#step(command, review, context);
+        for (const command of [...this.#openClaims.keys()]) this.#step(command, review, context);
     }
   }
 
@@ -82,15 +85,19 @@ export class Claims {
   guestExited(vm: string): void {
     const { guests, sessions } = this.#dependencies;
     const source = sessions.sourceOf(vm);
-    if (guests.get(vm)?.isGone && source?.copy?.() !== 'outdated')
+    if (guests.get(vm)?.hasExited && source?.frozenCopyState?.() !== 'outdated')
       source?.ref.tell({ type: 'copyGone' });
   }
 
   #newClaim({ guestName: vm, operator, parameters = {} }: ClaimCommand, nowUs: number): Claim {
-    const untilUs = nowUs + (this.#open.size < WAITING_MAX ? OWNER_SILENCE_US : 0);
+    const untilUs =
+      nowUs + (this.#openClaims.size < WAITING_CLAIMS_MAX ? OWNER_DOWN_TIMEOUT_US : 0);
     const { from = null, discardCopy, resumeCopy } = parameters;
     const choice = discardCopy ? 'discard' : resumeCopy ? 'resume' : null;
-    return new Claim({ vm, operator, untilUs, from, choice }, this.#knowledgeOf(vm));
+    return new Claim(
+      { vm, operator, linkDownDeadlineUs: untilUs, from, frozenCopyChoice: choice },
+      this.#knowledgeOf(vm),
+    );
   }
 
   #knowledgeOf(vm: string): ClaimKnowledge {
@@ -100,25 +107,25 @@ export class Claims {
       self,
       // Large clusters open links on demand, so a host without a link counts as alive until an
       // attempt to connect to it has failed.
-      answers: (host) => view.links.has(host) || awaitsLink?.(host) === true,
+      isHostReachable: (host) => view.links.has(host) || awaitsLink?.(host) === true,
       entry: () => ownership.get(vm),
       history: () => ownership.history(vm),
       guest: () => guests.get(vm),
-      unresponsivePid: () => view.silent.get(vm),
+      unresponsivePid: () => view.unresponsivePidByVm.get(vm),
       needsPreparation: () => view.preparations.isNeeded(),
       source: () => {
         const session = sessions.sourceOf(vm);
         if (session === undefined) return null;
-        return { migrationId: session.migrationId, copy: session.copy?.() ?? null };
+        return { migrationId: session.migrationId, copy: session.frozenCopyState?.() ?? null };
       },
     };
   }
 
   #step(command: ClaimCommand, input: ClaimInput, context: NodeContext): void {
-    const claim = this.#open.get(command);
+    const claim = this.#openClaims.get(command);
     // A ping may be answered after its claim has ended.
     if (claim === undefined) return;
-    for (const effect of claim.core.step(input)) this.#perform(effect, command, claim, context);
+    for (const effect of claim.machine.step(input)) this.#perform(effect, command, claim, context);
   }
 
   #perform(
@@ -133,7 +140,9 @@ export class Claims {
     switch (effect.type) {
       case 'awaitOwner':
       case 'awaitFormerOwner': {
-        context.setTimer('claims', context.nowUs() + REVIEW_US, { type: 'reviewClaims' });
+        context.setTimer('claims', context.nowUs() + CLAIM_REVIEW_INTERVAL_US, {
+          type: 'reviewClaims',
+        });
         const link = links.get(effect.owner);
         if (link === null || link === claim.pingedLink) return;
         claim.pingedLink = link;
@@ -162,14 +171,14 @@ export class Claims {
         return context.effect(() => ownership.propose(effect.command, PROPOSAL_TIMEOUT_MS, done));
       }
       case 'finish':
-        this.#open.delete(command);
+        this.#openClaims.delete(command);
         if (claim.endPreparation) context.effect(claim.endPreparation);
-        return context.effect(() => command.done(receiptOf(vm, options.id, effect.result)));
+        return context.effect(() => command.done(claimOutcomeOf(vm, options.id, effect.result)));
     }
   }
 }
 
-function receiptOf(vm: string, host: string, result: ClaimResult): Outcome<ClaimReceipt> {
+function claimOutcomeOf(vm: string, host: string, result: ClaimResult): Outcome<ClaimReceipt> {
   switch (result.type) {
     case 'claimed': {
       const receipt = { guest: vm, epoch: result.epoch, resumed: result.copy === 'resumed' };

@@ -3,20 +3,20 @@
  * may end without a quorum, or in a cluster whose data format has no wanted states yet.
  */
 
-import type { Ending, RunEnd } from '../../../ports/ownership/wanted.ts';
+import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import { isEnding, supersedes } from '../../../protocols/ownership/wanted.ts';
+import { isEnding, supersedesRunEnd } from '../../../protocols/ownership/wanted.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 
-const PREFIX = 'lost/';
+const END_REPORT_KEY_PREFIX = 'lost/';
 
 export class EndReports {
   onAdded: (vm: string) => void = () => {};
   readonly #host: string;
   readonly #bootId: string;
   readonly #storage: Storage;
-  readonly #pending = new Map<string, RunEnd>();
+  readonly #unloggedEndByVm = new Map<string, RunEnd>();
 
   constructor(host: string, bootId: string, storage: Storage) {
     this.#host = host;
@@ -25,25 +25,30 @@ export class EndReports {
   }
 
   get pending(): ReadonlyMap<string, RunEnd> {
-    return this.#pending;
+    return this.#unloggedEndByVm;
   }
 
   /** Reads the reports of earlier agents. An unreadable one leaves its VM off. */
   read(done: () => void): void {
-    this.#storage.list(PREFIX, (listing) => {
+    this.#storage.list(END_REPORT_KEY_PREFIX, (listing) => {
       for (const { key, value } of listing.ok ? listing.value : []) {
         const stored: Partial<RunEnd> = Object(readJson(new TextDecoder().decode(value)));
         // Up to data format 3, only the boot id told whether an agent had seen the VM end.
         const { epoch, bootId = null, ending = bootId === null ? 'hostDown' : 'shutDown' } = stored;
         if (typeof epoch !== 'number' || !isEnding(ending)) continue;
-        this.#pending.set(key.slice(PREFIX.length), { host: this.#host, epoch, ending, bootId });
+        this.#unloggedEndByVm.set(key.slice(END_REPORT_KEY_PREFIX.length), {
+          host: this.#host,
+          epoch,
+          ending,
+          bootId,
+        });
       }
       done();
     });
   }
 
   /** If the report cannot be stored, it still counts until this agent stops. */
-  add(vm: string, epoch: number, ending: Ending, done: Completion<void> = () => {}): void {
+  add(vm: string, epoch: number, ending: RunEnding, done: Completion<void> = () => {}): void {
     const bootId = ending === 'hostDown' ? null : this.#bootId;
     this.#store(vm, { host: this.#host, epoch, ending, bootId }, done);
   }
@@ -53,22 +58,27 @@ export class EndReports {
    * since it ran may have been stopped. As under that release, only autostart starts it.
    */
   markAllUnexplained(): void {
-    for (const [vm, end] of this.#pending)
+    for (const [vm, end] of this.#unloggedEndByVm)
       this.#store(vm, { ...end, ending: 'unexplained' }, () => {});
   }
 
   #store(vm: string, end: RunEnd, done: Completion<void>): void {
-    if (!supersedes(end, this.#pending.get(vm) ?? null)) return done(succeeded(undefined));
-    this.#pending.set(vm, end);
-    this.#storage.put(PREFIX + vm, new TextEncoder().encode(JSON.stringify(end)), done);
+    if (!supersedesRunEnd(end, this.#unloggedEndByVm.get(vm) ?? null))
+      return done(succeeded(undefined));
+    this.#unloggedEndByVm.set(vm, end);
+    this.#storage.put(
+      END_REPORT_KEY_PREFIX + vm,
+      new TextEncoder().encode(JSON.stringify(end)),
+      done,
+    );
     this.onAdded(vm);
   }
 
   /** Keeps a later report of the VM. */
   remove(vm: string, end: RunEnd, done: Completion<void>): void {
-    if (this.#pending.get(vm) !== end) return done(succeeded(undefined));
-    this.#storage.remove(PREFIX + vm, (removed) => {
-      if (removed.ok && this.#pending.get(vm) === end) this.#pending.delete(vm);
+    if (this.#unloggedEndByVm.get(vm) !== end) return done(succeeded(undefined));
+    this.#storage.remove(END_REPORT_KEY_PREFIX + vm, (removed) => {
+      if (removed.ok && this.#unloggedEndByVm.get(vm) === end) this.#unloggedEndByVm.delete(vm);
       done(removed);
     });
   }

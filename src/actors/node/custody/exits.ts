@@ -8,17 +8,17 @@ export function reportExit(
   options: NodeActorOptions,
 ): void {
   const { name } = guest.reference;
-  const { ends } = options;
-  if (isStopping) return ends?.add(name, epoch, 'stopped');
+  const { endReports } = options;
+  if (isStopping) return endReports?.add(name, epoch, 'stopped');
   const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
   const hint =
     'If the guest was not shut down on purpose, check its log and the kernel log. See whether it is restarted with: dwcp vm list --all';
   reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
-  if (!ends) return;
+  if (!endReports) return;
   // The hypervisor needs a moment to tell. Until then, nothing may restart the VM.
-  ends.add(name, epoch, guest.hasCrashed === undefined ? 'crashed' : 'unexplained');
+  endReports.add(name, epoch, guest.hasCrashed === undefined ? 'crashed' : 'unexplained');
   guest.hasCrashed?.((crashed) => {
     if (crashed.ok && crashed.value !== null)
-      ends.add(name, epoch, crashed.value ? 'crashed' : 'shutDown');
+      endReports.add(name, epoch, crashed.value ? 'crashed' : 'shutDown');
   });
 }

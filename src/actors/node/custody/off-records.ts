@@ -7,11 +7,11 @@
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { Storage, StoredRecord } from '../../../ports/storage.ts';
-import type { OffRecord } from '../../../protocols/ownership/custody.ts';
+import type { VmOffRecord } from '../../../protocols/ownership/custody.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 
-const PREFIX = 'off/';
+const OFF_RECORD_KEY_PREFIX = 'off/';
 
 export interface OffRecordsDependencies {
   readonly host: string;
@@ -21,24 +21,24 @@ export interface OffRecordsDependencies {
 
 export class OffRecords {
   readonly #dependencies: OffRecordsDependencies;
-  readonly #records: Map<string, OffRecord>;
+  readonly #records: Map<string, VmOffRecord>;
   /**
    * For each VM that this host owns, the last seen ownership epoch, which rises with each new
    * owner.
    */
-  readonly #owned = new Map<string, number>();
+  readonly #epochByOwnedVm = new Map<string, number>();
 
-  constructor(dependencies: OffRecordsDependencies, recovered: ReadonlyMap<string, OffRecord>) {
+  constructor(dependencies: OffRecordsDependencies, recovered: ReadonlyMap<string, VmOffRecord>) {
     this.#dependencies = dependencies;
     this.#records = new Map(recovered);
     const { host, ownership } = dependencies;
     for (const { vm, owner, epoch } of ownership.list()) {
-      if (owner === host) this.#owned.set(vm, epoch);
+      if (owner === host) this.#epochByOwnedVm.set(vm, epoch);
     }
-    ownership.onChange((vm, now) => this.#changed(vm, now));
+    ownership.onChange((vm, currentOwnership) => this.#changed(vm, currentOwnership));
   }
 
-  get(vm: string): OffRecord | null {
+  get(vm: string): VmOffRecord | null {
     return this.#records.get(vm) ?? null;
   }
 
@@ -54,7 +54,7 @@ export class OffRecords {
   /** Removes the note, because a process of the VM is or may be alive on this host. */
   drop(vm: string, done?: Completion<void>): void {
     if (this.#records.delete(vm) || done)
-      this.#dependencies.storage.remove(PREFIX + vm, done ?? (() => {}));
+      this.#dependencies.storage.remove(OFF_RECORD_KEY_PREFIX + vm, done ?? (() => {}));
   }
 
   /** Removes the note once the VM of `epoch` is unregistered from the log. */
@@ -62,20 +62,20 @@ export class OffRecords {
     if (this.get(vm)?.epoch === epoch) this.drop(vm);
   }
 
-  #changed(vm: string, now: VmOwnership | null): void {
+  #changed(vm: string, currentOwnership: VmOwnership | null): void {
     const { host, ownership } = this.#dependencies;
-    const before = this.#owned.get(vm);
-    const entry = now?.owner === host ? now : null;
-    if (entry === null) this.#owned.delete(vm);
-    else this.#owned.set(vm, entry.epoch);
+    const previousEpoch = this.#epochByOwnedVm.get(vm);
+    const entry = currentOwnership?.owner === host ? currentOwnership : null;
+    if (entry === null) this.#epochByOwnedVm.delete(vm);
+    else this.#epochByOwnedVm.set(vm, entry.epoch);
     // Ignore log entries that are replayed at startup. They do not prove that the VM is off,
     // because an earlier agent process may have started the VM after they were written.
-    if (before === entry?.epoch || ownership.hasCaughtUp?.() === false) return;
+    if (previousEpoch === entry?.epoch || ownership.hasCaughtUp?.() === false) return;
     if (entry === null || entry.by.type === 'migrated') return this.drop(vm);
     this.#put(vm, { epoch: entry.epoch, isEnded: false });
   }
 
-  #put(vm: string, offRecord: OffRecord): void {
+  #put(vm: string, offRecord: VmOffRecord): void {
     this.#records.set(vm, offRecord);
     storeOffRecord(this.#dependencies.storage, vm, offRecord, () => {});
   }
@@ -84,22 +84,26 @@ export class OffRecords {
 export function storeOffRecord(
   storage: Storage,
   vm: string,
-  offRecord: OffRecord,
+  offRecord: VmOffRecord,
   done: Completion<void>,
 ): void {
-  storage.put(PREFIX + vm, new TextEncoder().encode(JSON.stringify(offRecord)), done);
+  storage.put(
+    OFF_RECORD_KEY_PREFIX + vm,
+    new TextEncoder().encode(JSON.stringify(offRecord)),
+    done,
+  );
 }
 
 /** Returns the notes by VM name. Malformed records are ignored. */
-export function decodeOffRecords(records: readonly StoredRecord[]): Map<string, OffRecord> {
-  const offRecords = new Map<string, OffRecord>();
+export function decodeOffRecords(records: readonly StoredRecord[]): Map<string, VmOffRecord> {
+  const offRecords = new Map<string, VmOffRecord>();
   for (const { key, value } of records) {
     const fields = readJson(new TextDecoder().decode(value)) as
-      | Partial<OffRecord>
+      | Partial<VmOffRecord>
       | null
       | undefined;
     if (typeof fields?.epoch !== 'number') continue;
-    offRecords.set(key.slice(PREFIX.length), {
+    offRecords.set(key.slice(OFF_RECORD_KEY_PREFIX.length), {
       epoch: fields.epoch,
       isEnded: fields.isEnded === true,
     });

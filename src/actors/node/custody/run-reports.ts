@@ -7,32 +7,32 @@
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
-import { firstBeatUs } from '../../../util/beat.ts';
+import { firstAlignedTickUs } from '../../../util/beat.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
 import { migrationIdOfAttempt } from '../../ids.ts';
 import type { NodeView } from '../../view/view.ts';
 import type { VolumeRegistry } from '../../volumes/registry.ts';
 
-interface Run {
+interface VmRun {
   readonly guest: Guest;
   readonly epoch: number;
   /** Shifts the VM's checks against those of other VMs. */
-  readonly offsetUs?: number;
+  readonly pollOffsetUs?: number;
 }
 
 export type RunReportMessage =
   | {
       readonly type: 'imagesRead';
-      readonly run: Run;
+      readonly run: VmRun;
       readonly outcome: Outcome<readonly OpenImage[]>;
     }
   /**
    * An attempt to record the VM's disk images in the replicated log has ended. `text` is what was
    * reported, or null if the log did not answer.
    */
-  | { readonly type: 'runReported'; readonly run: Run; readonly text: string | null }
-  | { readonly type: 'flushLate'; readonly run: Run };
+  | { readonly type: 'runReported'; readonly run: VmRun; readonly text: string | null }
+  | { readonly type: 'flushLate'; readonly run: VmRun };
 
 type Context = Pick<ActorContext<RunReportMessage>, 'completion' | 'effect' | 'nowUs' | 'setTimer'>;
 
@@ -40,14 +40,14 @@ type Context = Pick<ActorContext<RunReportMessage>, 'completion' | 'effect' | 'n
  * The reporting state of one VM. A check reads the VM's disk images and reports any change to the
  * log. Only one check per VM runs at a time, so that an older report cannot overwrite a newer one.
  */
-interface ReportState {
+interface ImageReportState {
   /** The callbacks that wait for the running check. Null while no check runs. */
-  served: (() => void)[] | null;
+  currentCheckCallbacks: (() => void)[] | null;
   /**
    * The callbacks that arrived while the VM's disk images were already being checked, and so wait
    * for the next check.
    */
-  waiting: (() => void)[];
+  nextCheckCallbacks: (() => void)[];
   nextCheckUs: number;
   /** The last report of the VM's disk images that the replicated log acknowledged. */
   acknowledgedReport: string | null;
@@ -55,15 +55,15 @@ interface ReportState {
   images: readonly OpenImage[];
 }
 
-const CHECK_EVERY_US = 1_000_000;
+const IMAGE_POLL_INTERVAL_US = 1_000_000;
 /**
  * The longest that stopping a VM waits for its disk images to be reported to the log, in case QEMU
  * hangs or the cluster has no quorum.
  */
-const FLUSH_WITHIN_US = 2_000_000;
+const FLUSH_TIMEOUT_US = 2_000_000;
 
 /** A migrating VM is reported until its switchover begins. After that its QEMU may be frozen. */
-export function isReported(
+export function shouldReportImages(
   { migrationId }: { migrationId: string | null },
   view: NodeView,
 ): boolean {
@@ -76,7 +76,7 @@ export class RunReports {
   readonly #host: string;
   readonly #ownership: Ownership;
   readonly #volumes: VolumeRegistry | undefined;
-  readonly #byGuest = new WeakMap<Guest, ReportState>();
+  readonly #stateByGuest = new WeakMap<Guest, ImageReportState>();
 
   constructor(host: string, ownership: Ownership, volumes?: VolumeRegistry) {
     this.#volumes = volumes;
@@ -84,67 +84,72 @@ export class RunReports {
     this.#ownership = ownership;
   }
 
-  poll(run: Run, context: Context): void {
+  poll(run: VmRun, context: Context): void {
     if (context.nowUs() >= this.#reporting(run).nextCheckUs) this.#check(run, context);
   }
 
   /**
-   * Reports the VM's current disk images to the replicated log, waiting at most `FLUSH_WITHIN_US`,
+   * Reports the VM's current disk images to the replicated log, waiting at most `FLUSH_TIMEOUT_US`,
    * and then calls `next`.
    */
-  flush(run: Run, next: () => void, context: Context): void {
+  flush(run: VmRun, next: () => void, context: Context): void {
     if (run.guest.images === undefined || !this.#takesReports(run)) return context.effect(next);
-    const { served, waiting } = this.#reporting(run);
-    if (waiting.push(next) === 1 && !served?.length) {
+    const { currentCheckCallbacks, nextCheckCallbacks } = this.#reporting(run);
+    if (nextCheckCallbacks.push(next) === 1 && !currentCheckCallbacks?.length) {
       const timer = `flush ${run.guest.reference.name}`;
-      context.setTimer(timer, context.nowUs() + FLUSH_WITHIN_US, { type: 'flushLate', run });
+      context.setTimer(timer, context.nowUs() + FLUSH_TIMEOUT_US, { type: 'flushLate', run });
     }
     this.#check(run, context);
   }
 
   receive(message: RunReportMessage, context: Context): void {
     const { run } = message;
-    const reporting = this.#reporting(run);
+    const reportState = this.#reporting(run);
     if (message.type === 'imagesRead' && message.outcome.ok) {
-      reporting.images = message.outcome.value;
-      const reported = reporting.images.filter(({ isUnreported }) => !isUnreported);
+      reportState.images = message.outcome.value;
+      const reported = reportState.images.filter(({ isUnreported }) => !isUnreported);
       const text = JSON.stringify([run.epoch, reported]);
-      if (text !== reporting.acknowledgedReport) return this.#propose(run, reported, text, context);
+      if (text !== reportState.acknowledgedReport)
+        return this.#propose(run, reported, text, context);
     }
-    if (message.type === 'runReported') reporting.acknowledgedReport = message.text;
-    for (const next of reporting.served?.splice(0) ?? []) context.effect(next);
+    if (message.type === 'runReported') reportState.acknowledgedReport = message.text;
+    for (const next of reportState.currentCheckCallbacks?.splice(0) ?? []) context.effect(next);
     if (message.type === 'flushLate') {
-      for (const next of reporting.waiting.splice(0)) context.effect(next);
+      for (const next of reportState.nextCheckCallbacks.splice(0)) context.effect(next);
       return;
     }
-    reporting.served = null;
-    const { acknowledgedReport, images } = reporting;
+    reportState.currentCheckCallbacks = null;
+    const { acknowledgedReport, images } = reportState;
     if (acknowledgedReport !== null)
       context.effect(() => this.#volumes?.keepCurrent(run.guest, images));
-    if (reporting.waiting.length > 0) this.#check(run, context);
+    if (reportState.nextCheckCallbacks.length > 0) this.#check(run, context);
   }
 
   /**
    * Whether the replicated log accepts reports of running VMs. It does only after the log entry
    * that upgrades the cluster to keep a history of each VM.
    */
-  #takesReports({ guest }: Run): boolean {
+  #takesReports({ guest }: VmRun): boolean {
     return this.#ownership.history(guest.reference.name) !== null;
   }
 
-  #check({ guest, epoch, offsetUs = 0 }: Run, context: Context): void {
-    const run = { guest, epoch, offsetUs };
-    const reporting = this.#reporting(run);
-    if (reporting.served !== null || !this.#takesReports(run)) return;
-    reporting.served = reporting.waiting.splice(0);
-    reporting.nextCheckUs = firstBeatUs(context.nowUs(), CHECK_EVERY_US, offsetUs);
+  #check({ guest, epoch, pollOffsetUs = 0 }: VmRun, context: Context): void {
+    const run = { guest, epoch, pollOffsetUs };
+    const reportState = this.#reporting(run);
+    if (reportState.currentCheckCallbacks !== null || !this.#takesReports(run)) return;
+    reportState.currentCheckCallbacks = reportState.nextCheckCallbacks.splice(0);
+    reportState.nextCheckUs = firstAlignedTickUs(
+      context.nowUs(),
+      IMAGE_POLL_INTERVAL_US,
+      pollOffsetUs,
+    );
     const read = context.completion<readonly OpenImage[]>((outcome) => {
       return { type: 'imagesRead', run, outcome };
     });
     context.effect(() => (guest.images ? guest.images(read) : read(succeeded([]))));
   }
 
-  #propose(run: Run, images: readonly OpenImage[], text: string, context: Context): void {
+  #propose(run: VmRun, images: readonly OpenImage[], text: string, context: Context): void {
     const vm = run.guest.reference.name;
     const report = { type: 'ran', vm, epoch: run.epoch, host: this.#host, images } as const;
     const answered = context.completion<unknown>(({ ok }) => {
@@ -153,15 +158,15 @@ export class RunReports {
     context.effect(() => this.#ownership.propose(report, null, answered));
   }
 
-  #reporting({ guest }: Run): ReportState {
-    const fresh = {
-      served: null,
-      waiting: [],
+  #reporting({ guest }: VmRun): ImageReportState {
+    const initialState = {
+      currentCheckCallbacks: null,
+      nextCheckCallbacks: [],
       nextCheckUs: 0,
       acknowledgedReport: null,
       images: [],
     };
-    if (!this.#byGuest.has(guest)) this.#byGuest.set(guest, fresh);
-    return this.#byGuest.get(guest) ?? fresh;
+    if (!this.#stateByGuest.has(guest)) this.#stateByGuest.set(guest, initialState);
+    return this.#stateByGuest.get(guest) ?? initialState;
   }
 }

@@ -8,7 +8,7 @@ import type { LinkTable } from '../links.ts';
 import type { NodeActorOptions } from '../options.ts';
 import type { SessionTable } from './sessions.ts';
 
-export class Admission {
+export class MigrationAdmission {
   readonly #options: NodeActorOptions;
   readonly #guests: GuestTable;
   readonly #links: LinkTable;
@@ -92,8 +92,8 @@ export class Admission {
   /** Like `refusalToReceive`, but without the limits on concurrent migrations. */
   refusalOfVm(guestName: string): DwcpError | null {
     const { id, view } = this.#options;
-    if (view.shutdown !== null) return hostShuttingDownError(id);
-    const pid = view.silent.get(guestName);
+    if (view.shutdownStage !== null) return hostShuttingDownError(id);
+    const pid = view.unresponsivePidByVm.get(guestName);
     if (pid !== undefined) return mayAlreadyRunError(guestName, id, pid);
     if (this.#guests.get(guestName) === undefined) return null;
     const what = `"${id}" already has a VM named "${guestName}"`;

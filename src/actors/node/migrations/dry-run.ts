@@ -18,11 +18,11 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { checkSource } from '../../migration/handover.ts';
+import { preflightGuestAndStorage } from '../../migration/handover.ts';
 import {
   buildMigrationParameters,
-  bytesOf,
   describeForMigration,
+  firstRoundBytesOf,
 } from '../../migration/parameters.ts';
 import { ReceivedWarnings } from '../../migration/received-warnings.ts';
 import { decodeMessage, encodeParameters, sessionPath } from '../../migration/wire.ts';
@@ -37,11 +37,11 @@ export const DRY_RUNS_MAX = 16;
  * The timeout of a dry run. It is shorter than the command line's timeout of 30 s. The size of the
  * VM does not matter, because the QEMU of a dry run allocates no RAM ahead.
  */
-const ANSWER_WITHIN_US = 25_000_000;
+const DRY_RUN_TIMEOUT_US = 25_000_000;
 const LINK_POLL_US = 100_000;
 
-const spaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
-const reasonSchema = z.string().regex(/^[ -~]{1,200}$/);
+const diskSpaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
+const streamReasonSchema = z.string().regex(/^[ -~]{1,200}$/);
 
 interface DryRunCommand {
   readonly step: 'begin';
@@ -66,16 +66,16 @@ interface SourceCheckResult {
 interface DryRun extends DryRunCommand {
   readonly id: string;
   readonly guest: Guest;
-  examined: SourceCheckResult | null;
+  sourceCheck: SourceCheckResult | null;
 }
 
 export class DryRuns {
-  readonly #host: NodeActorOptions;
+  readonly #nodeOptions: NodeActorOptions;
   readonly #dependencies: Omit<InboxDependencies, 'dryRuns'>;
   readonly #runs = new Map<string, DryRun>();
 
   constructor(host: NodeActorOptions, dependencies: Omit<InboxDependencies, 'dryRuns'>) {
-    this.#host = host;
+    this.#nodeOptions = host;
     this.#dependencies = dependencies;
   }
 
@@ -86,19 +86,19 @@ export class DryRuns {
     if (run === undefined) return;
     if (message.step === 'late') return this.#end(run, failed(dryRunTimeoutError(run)), context);
     if (!message.outcome.ok) return this.#end(run, message.outcome, context);
-    run.examined = message.outcome.value;
+    run.sourceCheck = message.outcome.value;
     const path = sessionPath(id);
     const envelope = {
       from: path,
       to: path,
-      checkRequest: encodeParameters(run.examined.parameters),
+      checkRequest: encodeParameters(run.sourceCheck.parameters),
     };
     context.effect(() => this.#dependencies.links.send(run.options.to, envelope));
   }
 
   onReply(peer: string, id: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
     const run = this.#runs.get(id);
-    if (run?.options.to !== peer || run.examined === null) return;
+    if (run?.options.to !== peer || run.sourceCheck === null) return;
     const reply = decodeMessage(id, envelope);
     if (!reply.ok) return this.#end(run, reply, context);
     if (reply.value?.type !== 'prepareReply') return;
@@ -106,36 +106,37 @@ export class DryRuns {
     if (!outcome.ok) return this.#end(run, outcome, context);
     // The destination's reply came over the control connection. Also fail if the separate
     // connections that carry memory have a problem, such as a firewall that blocks their port.
-    const trouble = this.#host.view.problems.get(peer);
-    if (trouble !== undefined) return this.#end(run, failed(trouble), context);
-    const receivedWarnings = new ReceivedWarnings(run.examined.parameters.launchJson, peer);
+    const linkProblem = this.#nodeOptions.view.linkProblemByPeer.get(peer);
+    if (linkProblem !== undefined) return this.#end(run, failed(linkProblem), context);
+    const receivedWarnings = new ReceivedWarnings(run.sourceCheck.parameters.launchJson, peer);
     receivedWarnings.receiveReport(envelope);
     const { refusal, warnings, notes } = receivedWarnings;
     if (refusal !== null) return this.#end(run, failed(refusal), context);
     const wouldWait = outcome.value['isFull'] === true || this.#dependencies.admission.isFull();
-    const diskSpace = spaceSchema.safeParse(outcome.value['diskSpace']).data;
-    const told = {
+    const diskSpace = diskSpaceSchema.safeParse(outcome.value['diskSpace']).data;
+    const advisories = {
       wouldWait,
       warnings: [...warnings, ...(run.guest.handover?.warnings ?? [])],
       ...(diskSpace && { diskSpace }),
       ...(notes.length > 0 && { notes }),
     };
-    const destinationReason = reasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
+    const destinationReason =
+      streamReasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
     if (destinationReason !== null && run.options.hold) {
       const why = [destinationReason, ...notes].join('; ');
       return this.#end(run, failed(cannotHoldError(run.guestName, why)), context);
     }
-    const found = this.#buildResult(run, run.examined, destinationReason);
-    if (found.memory === 'direct')
-      told.warnings.push(...scanWarnings(run.guest, run.examined.parameters));
-    this.#end(run, succeeded({ ...found, ...told }), context);
+    const estimate = this.#buildResult(run, run.sourceCheck, destinationReason);
+    if (estimate.memory === 'direct')
+      advisories.warnings.push(...slowDirtyScanWarnings(run.guest, run.sourceCheck.parameters));
+    this.#end(run, succeeded({ ...estimate, ...advisories }), context);
   }
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {
     const { guestName, done } = command;
-    if (this.#host.awaitsLink?.(command.options.to) === true) {
-      const againUs = context.nowUs() + LINK_POLL_US;
-      return context.setTimer(`dry-run-${id}`, againUs, { ...command, type: 'dryRun', id });
+    if (this.#nodeOptions.awaitsLink?.(command.options.to) === true) {
+      const retryAtUs = context.nowUs() + LINK_POLL_US;
+      return context.setTimer(`dry-run-${id}`, retryAtUs, { ...command, type: 'dryRun', id });
     }
     const guest = this.#dependencies.guests.get(guestName)?.guest;
     const refusal = this.#refusal(command);
@@ -143,20 +144,20 @@ export class DryRuns {
       const error = refusal ?? this.#dependencies.admission.notManaged(guestName);
       return context.effect(() => done(failed(error)));
     }
-    const run = { ...command, id, guest, examined: null };
+    const run = { ...command, id, guest, sourceCheck: null };
     this.#runs.set(id, run);
-    const lateUs = context.nowUs() + ANSWER_WITHIN_US;
-    context.setTimer(`dry-run-${id}`, lateUs, { type: 'dryRun', id, step: 'late' });
-    const examined = context.completion<SourceCheckResult>((outcome) => {
+    const deadlineUs = context.nowUs() + DRY_RUN_TIMEOUT_US;
+    context.setTimer(`dry-run-${id}`, deadlineUs, { type: 'dryRun', id, step: 'late' });
+    const onSourceChecked = context.completion<SourceCheckResult>((outcome) => {
       return { type: 'dryRun', id, step: 'examined', outcome };
     });
-    context.effect(() => checkSourceVm(run, this.#host, examined));
+    context.effect(() => checkSourceVm(run, this.#nodeOptions, onSourceChecked));
   }
 
   #refusal({ guestName, options }: DryRunCommand): DwcpError | null {
-    if (this.#runs.size >= DRY_RUNS_MAX) return tooManyDryRunsError(this.#host.id);
+    if (this.#runs.size >= DRY_RUNS_MAX) return tooManyDryRunsError(this.#nodeOptions.id);
     const refusal = this.#dependencies.admission.refusalToSend(guestName, options.to);
-    const { leader, problem } = this.#host.ownership.group();
+    const { leader, problem } = this.#nodeOptions.ownership.group();
     if (refusal !== null) return refusal;
     if (leader === null && problem !== null) return noQuorumError(guestName, problem);
     return this.#refusalByLog(guestName);
@@ -167,7 +168,7 @@ export class DryRuns {
    * applied on this host.
    */
   #refusalByLog(guestName: string): DwcpError | null {
-    const { id, ownership } = this.#host;
+    const { id, ownership } = this.#nodeOptions;
     const { owner = id, migration = null } = ownership.get(guestName) ?? {};
     const hint = 'See the owner and migration of each VM with: dwcp status';
     if (owner !== id) {
@@ -187,17 +188,17 @@ export class DryRuns {
     { parameters, dirtyBytesPerSec }: SourceCheckResult,
     destinationReason: string | null,
   ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
-    const { id: from, view, migrationBandwidth } = this.#host;
+    const { id: from, view, migrationBandwidth } = this.#nodeOptions;
     const { to, maxBandwidth = migrationBandwidth } = run.options;
-    const rates = [run.linkBytesPerSec, maxBandwidth, view.bandwidth.get(to)];
+    const rates = [run.linkBytesPerSec, maxBandwidth, view.bandwidthLimitByPeer.get(to)];
     const knownRates = rates.flatMap((rate) => (rate ? [rate] : []));
     const bytesPerSec = knownRates.length === 0 ? null : Math.min(...knownRates);
     const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = parameters;
-    const bytes = bytesOf(parameters);
-    const dirtied = steadyDirtyModel(dirtyBytesPerSec ?? 0, memoryBytes);
+    const bytes = firstRoundBytesOf(parameters);
+    const dirtyModel = steadyDirtyModel(dirtyBytesPerSec ?? 0, memoryBytes);
     const needsStream = run.guest.memory && parameters.allowPostcopy;
     const memoryReason =
-      run.guest.memory?.reason ?? (needsStream ? NEEDS_STREAM : destinationReason);
+      run.guest.memory?.reason ?? (needsStream ? POSTCOPY_STREAM_REASON : destinationReason);
     return {
       guest,
       from,
@@ -211,7 +212,7 @@ export class DryRuns {
       totalMs: estimateMigrationMs({
         bytes,
         bytesPerSec: bytesPerSec ?? 0,
-        dirtiedBytesAfter: dirtied,
+        dirtiedBytesAfter: dirtyModel,
         maxDowntimeMs,
       }),
     };
@@ -224,9 +225,12 @@ export class DryRuns {
   }
 }
 
-const NEEDS_STREAM = "post-copy needs QEMU's migration stream";
+const POSTCOPY_STREAM_REASON = "post-copy needs QEMU's migration stream";
 
-function scanWarnings(guest: Guest, { maxDowntimeMs }: MigrationParameters): readonly string[] {
+function slowDirtyScanWarnings(
+  guest: Guest,
+  { maxDowntimeMs }: MigrationParameters,
+): readonly string[] {
   const scanMs = guest.lastScanMs?.() ?? 0;
   if (scanMs <= maxDowntimeMs) return [];
   return [
@@ -248,7 +252,7 @@ function checkSourceVm(
       host,
     );
     if (!parameters.ok) return done(parameters);
-    checkSource(guest, parameters.value, (checked) => {
+    preflightGuestAndStorage(guest, parameters.value, (checked) => {
       if (!checked.ok) return done(checked);
       dirtyRateOf(guest, (dirtyBytesPerSec) =>
         done(succeeded({ parameters: parameters.value, dirtyBytesPerSec })),
@@ -266,9 +270,9 @@ function dirtyRateOf(guest: Guest, onRate: (bytesPerSec: number | null) => void)
   guest.workload((report) => onRate(report.ok ? (report.value?.dirtyBytesPerSec ?? null) : null));
 }
 
-function dryRunTimeoutError({ guestName, options, examined }: DryRun): DwcpError {
+function dryRunTimeoutError({ guestName, options, sourceCheck }: DryRun): DwcpError {
   const [who, hint] =
-    examined === null
+    sourceCheck === null
       ? [guestName, 'See the state of the VM with: dwcp vm list']
       : [
           options.to,

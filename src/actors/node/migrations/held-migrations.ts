@@ -5,11 +5,11 @@
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { sourceGoneError } from '../../migration/session-errors.ts';
 import type { GuestTable } from '../guests.ts';
-import type { NodeContext, ReportedCommand } from '../messages.ts';
+import type { NodeContext, ReadyStopOrRelease } from '../messages.ts';
 import type { MigrationQueue } from './queue.ts';
-import type { Session, SessionTable } from './sessions.ts';
+import type { MigrationSession, SessionTable } from './sessions.ts';
 
-const POLL_INTERVAL_US = 20_000;
+const STOP_RETRY_INTERVAL_US = 20_000;
 /** How long a stop waits for a cancelled migration to end. A hung QEMU may delay that for ever. */
 const CANCEL_TIMEOUT_US = 2_000_000;
 
@@ -18,7 +18,7 @@ export class HeldMigrations {
   readonly #guests: GuestTable;
   readonly #sessions: SessionTable;
   readonly #queue: MigrationQueue;
-  #timers = 0;
+  #timerSerial = 0;
 
   constructor(self: string, guests: GuestTable, sessions: SessionTable, queue: MigrationQueue) {
     this.#self = self;
@@ -46,16 +46,16 @@ export class HeldMigrations {
    * Cancels the held migration of a VM that is to be stopped, and has the command repeated shortly.
    * Returns false once the stop need not wait any longer.
    */
-  postponesStop(stop: ReportedCommand, context: NodeContext): boolean {
+  postponesStop(stop: ReadyStopOrRelease, context: NodeContext): boolean {
     const { guestName } = stop.command;
     const session = this.#sessions.sourceOf(guestName);
     const stage = session?.holdStage?.() ?? null;
     const { untilUs = context.nowUs() + CANCEL_TIMEOUT_US } = stop;
     if (session === undefined || stage === null) return false;
     if (stage === 'aborting' && context.nowUs() >= untilUs) return false;
-    if (stage === 'copying') cancel(session, cancelledByStop(guestName));
-    this.#timers += 1;
-    context.setTimer(`stop ${this.#timers}`, context.nowUs() + POLL_INTERVAL_US, {
+    if (stage === 'copying') cancel(session, cancelledByStopError(guestName));
+    this.#timerSerial += 1;
+    context.setTimer(`stop ${this.#timerSerial}`, context.nowUs() + STOP_RETRY_INTERVAL_US, {
       ...stop,
       untilUs,
     });
@@ -65,7 +65,7 @@ export class HeldMigrations {
   /** Without this, a hold whose link is down would keep the VM's name for up to an hour. */
   guestExited(guestName: string): void {
     const session = this.#sessions.sourceOf(guestName);
-    const isGone = this.#guests.get(guestName)?.isGone === true;
+    const isGone = this.#guests.get(guestName)?.hasExited === true;
     if (isGone && session?.holdStage?.() === 'copying') cancel(session, sourceGoneError(guestName));
   }
 
@@ -76,10 +76,10 @@ export class HeldMigrations {
   }
 }
 
-function cancel({ ref }: Session, reason?: DwcpError): void {
+function cancel({ ref }: MigrationSession, reason?: DwcpError): void {
   ref.tell({ type: 'cancel', reason, done: () => {} });
 }
 
-function cancelledByStop(vm: string): DwcpError {
+function cancelledByStopError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${vm}" was cancelled by a stop`);
 }

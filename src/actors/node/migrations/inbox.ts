@@ -1,5 +1,5 @@
 /**
- * The dependencies of `NodeInbox`, which handles migration messages from peers: it passes each to
+ * The dependencies of `MigrationInbox`, which handles migration messages from peers: it passes each to
  * the migration's session actor, starts a new session, or replies itself.
  */
 
@@ -9,13 +9,13 @@ import { admissionRefusedError } from '../../../protocols/migration/errors.ts';
 import type { MigrationMessage, MigrationParameters } from '../../../protocols/migration/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { descriptionOf } from '../../migration/parameters.ts';
+import { guestDescriptionOf } from '../../migration/parameters.ts';
 import { addWarnings, decodeMessage, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
-import type { Admission } from './admission.ts';
+import type { MigrationAdmission } from './admission.ts';
 import { DRY_RUNS_MAX, type DryRuns, tooManyDryRunsError } from './dry-run.ts';
 import type { SessionTable } from './sessions.ts';
 
@@ -23,7 +23,7 @@ export interface InboxDependencies {
   readonly guests: GuestTable;
   readonly links: LinkTable;
   readonly sessions: SessionTable;
-  readonly admission: Admission;
+  readonly admission: MigrationAdmission;
   readonly dryRuns: DryRuns;
 }
 
@@ -35,10 +35,10 @@ export interface IncomingChecked {
   readonly outcome: Outcome<MigrationWarnings | null>;
 }
 
-export class NodeInbox {
+export class MigrationInbox {
   readonly #options: NodeActorOptions;
   readonly #dependencies: InboxDependencies;
-  #checkCount = 0;
+  #runningDryRunCount = 0;
 
   constructor(options: NodeActorOptions, dependencies: InboxDependencies) {
     this.#options = options;
@@ -76,7 +76,7 @@ export class NodeInbox {
   }
 
   checked({ peer, id, outcome }: IncomingChecked, context: NodeContext): void {
-    this.#checkCount -= 1;
+    this.#runningDryRunCount -= 1;
     const isFull = this.#dependencies.admission.isFull();
     const answer = outcome.ok
       ? succeeded({
@@ -95,7 +95,7 @@ export class NodeInbox {
     if (!parameters.ok) return this.#refuse(peer, id, parameters.error, context);
     const { guestName, guestKind } = parameters.value;
     const refusal =
-      this.#checkCount < DRY_RUNS_MAX
+      this.#runningDryRunCount < DRY_RUNS_MAX
         ? this.#dependencies.admission.refusalOfVm(guestName)
         : tooManyDryRunsError(this.#options.id);
     if (refusal !== null) return this.#refuse(peer, id, refusal, context);
@@ -108,7 +108,7 @@ export class NodeInbox {
       );
       return this.#refuse(peer, id, error, context);
     }
-    this.#checkCount += 1;
+    this.#runningDryRunCount += 1;
     const done = context.completion<MigrationWarnings | null>((outcome) => ({
       type: 'incomingChecked',
       peer,
@@ -120,7 +120,7 @@ export class NodeInbox {
     const { allowPostcopy } = parameters.value;
     context.effect(() =>
       hypervisor.checkIncoming?.(
-        descriptionOf(parameters.value, this.#options),
+        guestDescriptionOf(parameters.value, this.#options),
         done,
         allowPostcopy,
       ),
@@ -142,7 +142,7 @@ export class NodeInbox {
     const vm = ownership.list().find(({ owner, by }) => {
       return owner === id && by.type === 'migrated' && by.migrationId === migrationId;
     });
-    if (vm === undefined || view.silent.has(vm.vm)) return;
+    if (vm === undefined || view.unresponsivePidByVm.has(vm.vm)) return;
     const guest = this.#dependencies.guests.get(vm.vm)?.guest;
     if (query.postcopy === true && guest?.hasAllMemory !== undefined) {
       // This agent may have restarted since, so only the VM's process knows whether pages are missing.
@@ -177,7 +177,7 @@ export class NodeInbox {
     const refusal = admission.refusalToReceive(parameters, peer);
     if (refusal !== null) return this.#refuse(peer, migrationId, refusal, context);
     const begin = { type: 'asked', terms: parameters } as const;
-    sessions.spawnDestination({ migrationId, from: peer, begin, arrived: null }, context);
+    sessions.spawnDestination({ migrationId, from: peer, begin, recoveredGuest: null }, context);
   }
 
   #refuse(peer: string, migrationId: string, error: DwcpError, context: NodeContext): void {

@@ -8,42 +8,46 @@ import { notHeldError } from '../../../protocols/migration/source/hold.ts';
 import type { TransferCounts } from '../../../protocols/migration/transfers.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attemptId } from '../../ids.ts';
-import { encodeWaiting, type WaitingRecord, waitingKey } from '../../migration/records.ts';
+import {
+  encodeQueuedMigration,
+  type QueuedMigrationRecord,
+  queuedMigrationKey,
+} from '../../migration/records.ts';
 import type { MigrateCommand, NodeContext } from '../messages.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
-import { type Admission, limitReachedError, noQuorumError } from './admission.ts';
+import { limitReachedError, type MigrationAdmission, noQuorumError } from './admission.ts';
 import { queuedStatus } from './queued-status.ts';
 import type { SessionTable } from './sessions.ts';
 
 /** The maximum length of the queue. It exceeds the number of VMs on any one host. */
-export const WAITING_MAX = 1_000;
+export const QUEUED_MIGRATIONS_MAX = 1_000;
 /**
  * The delays before a busy destination is asked again. They differ so that two hosts that migrate
  * to each other do not keep colliding.
  */
-const RETRY_US = 500_000;
-const RETRY_OTHER_US = 800_000;
+const LOWER_ID_RETRY_DELAY_US = 500_000;
+const HIGHER_ID_RETRY_DELAY_US = 800_000;
 /**
  * A queued migration tolerates a broken link for at least this long, because links are slow to
  * reconnect after a restart.
  */
-const CUT_MS_MIN = 15_000;
+const LINK_OUTAGE_GRACE_MS_MIN = 15_000;
 /**
  * For this long after the node starts, a requested migration waits for a quorum and for the link to
  * its destination, instead of failing.
  */
-const STARTING_US = 10_000_000;
+const STARTUP_GRACE_US = 10_000_000;
 
 /**
  * The state of a migration in the queue. `running`: it has a session actor, or is about to get one.
  * `refused`: the destination was busy, and the migration will wait again once its session has
  * ended.
  */
-type Stage = 'waiting' | 'running' | 'refused';
+type QueueStage = 'waiting' | 'running' | 'refused';
 
 interface QueuedMigration {
   command: MigrateCommand;
-  stage: Stage;
+  stage: QueueStage;
   /** The position in the queue; earlier requests have smaller numbers. */
   readonly place: number;
   /** The attempt number, from 1. Each refusal by a busy destination adds 1. */
@@ -52,14 +56,14 @@ interface QueuedMigration {
    * True if the migration could not begin at once, so that its status was published and it was
    * stored on disk.
    */
-  isShown: boolean;
+  isPublished: boolean;
   /** When the destination or the quorum became unreachable. */
   unreachableSinceUs: number | null;
   /**
    * The migration was requested before the node had connected to the destination for the first
    * time.
    */
-  isEarly: boolean;
+  awaitsFirstConnection: boolean;
   /** What the migration needs of its link, if that is why it had to wait. */
   transfers?: TransferCounts;
 }
@@ -67,13 +71,13 @@ interface QueuedMigration {
 export interface MigrationQueueDependencies {
   readonly options: NodeActorOptions;
   readonly startedAtUs: number;
-  readonly admission: Admission;
+  readonly admission: MigrationAdmission;
   readonly sessions: SessionTable;
   /**
    * True while the replicated log has not yet confirmed the VM's owner, or still shows an earlier
    * migration of the VM. A new migration must wait until then.
    */
-  readonly isUnsettled: (guestName: string) => boolean;
+  readonly isOwnershipUnsettled: (guestName: string) => boolean;
   readonly begin: (command: MigrateCommand, context: NodeContext) => void;
 }
 
@@ -81,7 +85,7 @@ export class MigrationQueue {
   readonly #dependencies: MigrationQueueDependencies;
   readonly #migrations = new Map<string, QueuedMigration>();
   /** Destinations that are at their migration limit, each with the time to ask it again. */
-  readonly #fullDestinations = new Map<string, number>();
+  readonly #retryAtUsByBusyPeer = new Map<string, number>();
   #nextPlace = 0;
 
   constructor(dependencies: MigrationQueueDependencies) {
@@ -91,18 +95,20 @@ export class MigrationQueue {
   /** Begins the migration, queues it, or fails `command.done` with the reason. */
   take(command: MigrateCommand, context: NodeContext): void {
     const { migrationId, guestName, options } = command;
-    const unfit = this.#dependencies.admission.refusalToSend(guestName, options.to);
-    const isOpening =
+    const admissionError = this.#dependencies.admission.refusalToSend(guestName, options.to);
+    const isLinkOpening =
       this.#dependencies.options.awaitsLink?.(options.to) &&
-      unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE';
-    const isEarly = !isOpening && unfit !== null && this.#isEarly(command, unfit, context);
-    const refusal = (isOpening || isEarly ? null : unfit) ?? this.#asQueued(command);
+      admissionError?.code === 'ERR_DWCP_PEER_UNREACHABLE';
+    const awaitsFirstConnection =
+      !isLinkOpening && admissionError !== null && this.#isEarly(command, admissionError, context);
+    const refusal =
+      (isLinkOpening || awaitsFirstConnection ? null : admissionError) ?? this.#asQueued(command);
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     const migration = this.#add(command);
-    migration.isEarly = isEarly;
+    migration.awaitsFirstConnection = awaitsFirstConnection;
     this.advance(context);
     if (migration.stage !== 'waiting') return;
-    const isFull = this.#waiting().length > WAITING_MAX;
+    const isFull = this.#waiting().length > QUEUED_MIGRATIONS_MAX;
     if (command.mayWait === true && !isFull) return this.#wait(migration, context);
     this.#migrations.delete(migrationId);
     const { id, maxConcurrentMigrations } = this.#dependencies.options;
@@ -113,19 +119,19 @@ export class MigrationQueue {
   /**
    * Requeues the migrations that were waiting before the agent restarted, in their original order.
    */
-  restore(records: readonly WaitingRecord[], context: NodeContext): void {
+  restore(records: readonly QueuedMigrationRecord[], context: NodeContext): void {
     const inOrder = [...records].sort((one, other) => one.place - other.place);
-    for (const { place, attempt, ...wish } of inOrder) {
+    for (const { place, attempt, ...request } of inOrder) {
       this.#nextPlace = place;
       // The migration had already begun, and the agent died before removing this record.
-      if (this.#dependencies.sessions.findByMigrationId(wish.migrationId) !== undefined) {
+      if (this.#dependencies.sessions.findByMigrationId(request.migrationId) !== undefined) {
         const { storage } = this.#dependencies.options;
-        context.effect(() => storage.remove(waitingKey(wish.migrationId), () => {}));
+        context.effect(() => storage.remove(queuedMigrationKey(request.migrationId), () => {}));
         continue;
       }
-      const migration = this.#add({ type: 'migrate', ...wish, mayWait: true, done: () => {} });
+      const migration = this.#add({ type: 'migrate', ...request, mayWait: true, done: () => {} });
       migration.attempt = attempt;
-      this.#dependencies.options.view.inherited.add(wish.migrationId);
+      this.#dependencies.options.view.inheritedMigrationIds.add(request.migrationId);
       this.#show(migration, 'preflight', null, context);
     }
   }
@@ -136,18 +142,18 @@ export class MigrationQueue {
     const fullLinks = new Set<string>();
     for (const migration of this.#waiting()) {
       const { migrationId, guestName, options } = migration.command;
-      const { isUnsettled, begin } = this.#dependencies;
+      const { isOwnershipUnsettled, begin } = this.#dependencies;
       const refusal = this.#refusal(migration);
       if (refusal !== null && !this.#mayPass(refusal, migration, context)) {
         this.settle(migrationId, refusal, context);
       }
       if (refusal !== null) continue;
       migration.unreachableSinceUs = null;
-      migration.isEarly = false;
+      migration.awaitsFirstConnection = false;
       if (this.#isLinkFull(migration)) fullLinks.add(options.to);
       if (fullLinks.has(options.to) && migration.command.mayWait === true) continue;
-      if (!this.#hasCapacityFor(options.to, context) || isUnsettled(guestName)) continue;
-      if (this.#fullDestinations.has(options.to)) this.#scheduleRetry(options.to, context);
+      if (!this.#hasCapacityFor(options.to, context) || isOwnershipUnsettled(guestName)) continue;
+      if (this.#retryAtUsByBusyPeer.has(options.to)) this.#scheduleRetry(options.to, context);
       migration.stage = 'running';
       this.#dependencies.sessions.expect(migrationId);
       this.#forget(migration, context);
@@ -205,7 +211,7 @@ export class MigrationQueue {
       this.#wait(migration, context);
     } else {
       this.#migrations.delete(migrationId);
-      if (peer !== null) this.#fullDestinations.delete(peer);
+      if (peer !== null) this.#retryAtUsByBusyPeer.delete(peer);
     }
     this.advance(context);
     return migration?.stage === 'waiting';
@@ -264,7 +270,7 @@ export class MigrationQueue {
     this.#migrations.delete(migrationId);
     this.#dependencies.sessions.stopExpecting(migrationId);
     const phase = error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
-    if (migration.isShown) this.#show(migration, phase, error, context);
+    if (migration.isPublished) this.#show(migration, phase, error, context);
     this.#forget(migration, context);
     context.effect(() => migration.command.done(failed(error)));
   }
@@ -277,9 +283,9 @@ export class MigrationQueue {
       stage: 'waiting',
       place,
       attempt: 1,
-      isShown: false,
+      isPublished: false,
       unreachableSinceUs: null,
-      isEarly: false,
+      awaitsFirstConnection: false,
     };
     this.#migrations.set(command.migrationId, migration);
     return migration;
@@ -304,17 +310,17 @@ export class MigrationQueue {
    * Why the migration cannot begin now, or null. For a migration that has had to wait in the queue,
    * a cluster without a leader also counts as a reason.
    */
-  #refusal({ command, isShown }: QueuedMigration): DwcpError | null {
+  #refusal({ command, isPublished }: QueuedMigration): DwcpError | null {
     const { guestName, options } = command;
     const refusal = this.#dependencies.admission.refusalToSend(guestName, options.to);
     const { leader, problem } = this.#dependencies.options.ownership.group();
-    if (refusal !== null || leader !== null || !isShown) return refusal;
+    if (refusal !== null || leader !== null || !isPublished) return refusal;
     return noQuorumError(guestName, problem ?? 'the cluster has no leader');
   }
 
   #hasCapacityFor(to: string, context: NodeContext): boolean {
     return (
-      context.nowUs() >= (this.#fullDestinations.get(to) ?? 0) &&
+      context.nowUs() >= (this.#retryAtUsByBusyPeer.get(to) ?? 0) &&
       !this.#dependencies.admission.isFull()
     );
   }
@@ -327,8 +333,9 @@ export class MigrationQueue {
   }
 
   #scheduleRetry(to: string, context: NodeContext): void {
-    const waitUs = this.#dependencies.options.id < to ? RETRY_US : RETRY_OTHER_US;
-    this.#fullDestinations.set(to, context.nowUs() + waitUs);
+    const waitUs =
+      this.#dependencies.options.id < to ? LOWER_ID_RETRY_DELAY_US : HIGHER_ID_RETRY_DELAY_US;
+    this.#retryAtUsByBusyPeer.set(to, context.nowUs() + waitUs);
   }
 
   /**
@@ -338,12 +345,15 @@ export class MigrationQueue {
   #mayPass({ code }: DwcpError, migration: QueuedMigration, context: NodeContext): boolean {
     const { view, resumeGraceMs } = this.#dependencies.options;
     // The VM is in another migration, or does not respond yet.
-    if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(migration.command.guestName))
+    if (
+      code === 'ERR_DWCP_GUEST_STATE' ||
+      view.unresponsivePidByVm.has(migration.command.guestName)
+    )
       return true;
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
-    if (migration.isEarly) return this.#isStarting(context);
+    if (migration.awaitsFirstConnection) return this.#isStarting(context);
     migration.unreachableSinceUs ??= context.nowUs();
-    const timeoutMs = Math.max(CUT_MS_MIN, resumeGraceMs);
+    const timeoutMs = Math.max(LINK_OUTAGE_GRACE_MS_MIN, resumeGraceMs);
     return context.nowUs() - migration.unreachableSinceUs < timeoutMs * 1000;
   }
 
@@ -354,13 +364,18 @@ export class MigrationQueue {
   ): boolean {
     const { id, view, ownership } = this.#dependencies.options;
     const isOtherVoter = to !== id && ownership.group().voters.includes(to);
-    const isOfGroup =
+    const isClusterConnecting =
       code === 'ERR_DWCP_NO_QUORUM' || (code === 'ERR_DWCP_PEER_UNREACHABLE' && isOtherVoter);
-    return mayWait === true && isOfGroup && !view.problems.has(to) && this.#isStarting(context);
+    return (
+      mayWait === true &&
+      isClusterConnecting &&
+      !view.linkProblemByPeer.has(to) &&
+      this.#isStarting(context)
+    );
   }
 
   #isStarting(context: NodeContext): boolean {
-    return context.nowUs() < this.#dependencies.startedAtUs + STARTING_US;
+    return context.nowUs() < this.#dependencies.startedAtUs + STARTUP_GRACE_US;
   }
 
   #wait(migration: QueuedMigration, context: NodeContext): void {
@@ -370,18 +385,18 @@ export class MigrationQueue {
 
   #store({ command, place, attempt }: QueuedMigration, context: NodeContext): void {
     const { options } = this.#dependencies;
-    const record = encodeWaiting({ ...command, place, attempt });
+    const record = encodeQueuedMigration({ ...command, place, attempt });
     context.effect(() => {
-      options.storage.put(waitingKey(command.migrationId), record, (stored) => {
+      options.storage.put(queuedMigrationKey(command.migrationId), record, (stored) => {
         if (!stored.ok) reportFault(options, stored.error);
       });
     });
   }
 
-  #forget({ isShown, command }: QueuedMigration, context: NodeContext): void {
-    if (!isShown) return;
+  #forget({ isPublished, command }: QueuedMigration, context: NodeContext): void {
+    if (!isPublished) return;
     const { storage } = this.#dependencies.options;
-    context.effect(() => storage.remove(waitingKey(command.migrationId), () => {}));
+    context.effect(() => storage.remove(queuedMigrationKey(command.migrationId), () => {}));
   }
 
   #show(
@@ -390,17 +405,17 @@ export class MigrationQueue {
     error: DwcpError | null,
     context: NodeContext,
   ): void {
-    migration.isShown = true;
+    migration.isPublished = true;
     const { id: from, view } = this.#dependencies.options;
     const { to } = migration.command.options;
-    const busy = this.#fullDestinations.has(to) ? to : from;
+    const busyHost = this.#retryAtUsByBusyPeer.has(to) ? to : from;
     const isBehindDisks = this.#waiting().some(
       (each) => each.command.options.to === to && this.#isLinkFull(each),
     );
-    const limit = isBehindDisks
+    const waitReason = isBehindDisks
       ? `the link to "${to}" carries as many disks as it can`
-      : `"${busy}" is at its limit of concurrent migrations`;
-    const status = queuedStatus(migration.command, { from, phase, limit, error }, view);
+      : `"${busyHost}" is at its limit of concurrent migrations`;
+    const status = queuedStatus(migration.command, { from, phase, waitReason, error }, view);
     context.effect(() => view.publish(status));
   }
 }
@@ -408,7 +423,7 @@ export class MigrationQueue {
 function queueFullError(id: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
-    `${WAITING_MAX} migrations are already queued on "${id}"`,
+    `${QUEUED_MIGRATIONS_MAX} migrations are already queued on "${id}"`,
     {
       hint: 'Wait for some of them to end: dwcp migrations',
     },

@@ -1,25 +1,25 @@
 /** The status of a migration that waits in the queue, or has ended there. */
 import type { MigrationPhase, MigrationStatus } from '../../../api.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import { NO_TRANSFER } from '../../migration/progress.ts';
+import { EMPTY_TRANSFER_PROGRESS } from '../../migration/progress.ts';
 import { faultOf, type NodeView } from '../../view/view.ts';
 import type { MigrateCommand } from '../messages.ts';
 
-export interface QueuedFacts {
+export interface QueuedStatusInput {
   readonly from: string;
   readonly phase: MigrationPhase;
   /** What the migration waits for once its link is up. */
-  readonly limit: string;
+  readonly waitReason: string;
   readonly error: DwcpError | null;
 }
 
 export function queuedStatus(
   { migrationId, guestName: guest, options }: MigrateCommand,
-  { from, phase, limit, error }: QueuedFacts,
+  { from, phase, waitReason, error }: QueuedStatusInput,
   view: NodeView,
 ): MigrationStatus {
   const { to, hold, cutoverAt = null } = options;
-  const held = {
+  const holdStatus = {
     isHolding: false,
     downtimeMs: null,
     cutoverAt,
@@ -27,7 +27,7 @@ export function queuedStatus(
     problem: null,
   };
   return {
-    ...NO_TRANSFER,
+    ...EMPTY_TRANSFER_PROGRESS,
     migrationId,
     guest,
     from,
@@ -40,8 +40,8 @@ export function queuedStatus(
     goodputBytesPerSec: 0,
     maxBandwidth: options.maxBandwidth ?? 0,
     etaMs: null,
-    reason: view.links.has(to) ? `queued: ${limit}` : `queued: waiting for a link to "${to}"`,
-    hold: hold === true && error === null ? held : null,
+    reason: view.links.has(to) ? `queued: ${waitReason}` : `queued: waiting for a link to "${to}"`,
+    hold: hold === true && error === null ? holdStatus : null,
     error: faultOf(error),
     receipt: null,
   };

@@ -16,7 +16,7 @@ import { heldTransferCount } from '../../../protocols/migration/unholdable.ts';
 import type { FrozenCopy } from '../../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
-import { refuseRequests } from '../../host/unread.ts';
+import { failUnreadRequests } from '../../host/unread.ts';
 import { migrationIdOfAttempt } from '../../ids.ts';
 import { mismatchErrorOf } from '../../migration/comparison.ts';
 import { type DestinationMessage, DestinationSession } from '../../migration/destination.ts';
@@ -43,7 +43,7 @@ import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
 
-export interface Session {
+export interface MigrationSession {
   readonly migrationId: string;
   readonly peer: string;
   readonly side: 'source' | 'destination';
@@ -56,7 +56,7 @@ export interface Session {
    * Returns the state of the VM's copy on this host, which is frozen at switchover. Absent for an
    * incoming migration.
    */
-  readonly copy?: () => FrozenCopy;
+  readonly frozenCopyState?: () => FrozenCopy;
   /** Absent for an incoming migration. */
   readonly holdStage?: () => HoldStage | null;
   readonly heldTransfers?: number;
@@ -74,12 +74,12 @@ export class SessionTable {
   readonly #options: NodeActorOptions;
   readonly #guests: GuestTable;
   readonly #links: LinkTable;
-  readonly #sessions = new Map<string, Session>();
+  readonly #sessions = new Map<string, MigrationSession>();
   /**
    * The ids of migrations that have left the queue but have no session actor yet. They already
    * count against the limit of concurrent migrations.
    */
-  readonly #expected = new Set<string>();
+  readonly #reservedMigrationIds = new Set<string>();
 
   constructor(options: NodeActorOptions, guests: GuestTable, links: LinkTable) {
     this.#options = options;
@@ -90,11 +90,11 @@ export class SessionTable {
   /** The migrations that count against the limit of concurrent migrations. */
   get size(): number {
     const active = [...this.#sessions.values()].filter((session) => !this.#isIdle(session));
-    return active.length + this.#expected.size;
+    return active.length + this.#reservedMigrationIds.size;
   }
 
   /** Whether a held migration only waits, for its cutover or for its link. */
-  #isIdle({ migrationId, peer }: Session): boolean {
+  #isIdle({ migrationId, peer }: MigrationSession): boolean {
     const { view } = this.#options;
     return view.isHolding(migrationId) || (view.isHeld(migrationId) && !view.links.has(peer));
   }
@@ -116,7 +116,7 @@ export class SessionTable {
   }
 
   /** The incoming migrations that `peer` holds. */
-  heldFrom(peer: string): readonly Session[] {
+  heldFrom(peer: string): readonly MigrationSession[] {
     const { view } = this.#options;
     return [...this.#sessions.values()].filter(
       (each) => each.side === 'destination' && each.peer === peer && view.isHeld(each.migrationId),
@@ -124,14 +124,14 @@ export class SessionTable {
   }
 
   expect(migrationId: string): void {
-    this.#expected.add(migrationId);
+    this.#reservedMigrationIds.add(migrationId);
   }
 
   stopExpecting(migrationId: string): void {
-    this.#expected.delete(migrationId);
+    this.#reservedMigrationIds.delete(migrationId);
   }
 
-  get(migrationId: string): Session | undefined {
+  get(migrationId: string): MigrationSession | undefined {
     return this.#sessions.get(migrationId);
   }
 
@@ -139,7 +139,7 @@ export class SessionTable {
    * Finds a migration's session by the id that the user sees. Each retry has its own id, with a
    * suffix such as `.2` that is ignored here.
    */
-  findByMigrationId(migrationId: string): Session | undefined {
+  findByMigrationId(migrationId: string): MigrationSession | undefined {
     return [...this.#sessions.values()].find(
       (each) => migrationIdOfAttempt(each.migrationId) === migrationId,
     );
@@ -152,7 +152,7 @@ export class SessionTable {
     );
   }
 
-  sourceOf(guestName: string): Session | undefined {
+  sourceOf(guestName: string): MigrationSession | undefined {
     return [...this.#sessions.values()].find(
       (session) => session.side === 'source' && session.guestName === guestName,
     );
@@ -177,10 +177,11 @@ export class SessionTable {
     this.#sessions.get(migrationId)?.ref.tell({ type: 'news', event });
   }
 
-  spawnSource(spec: SourceSpec, context: NodeContext, done: Session['done'] = null): void {
+  spawnSource(spec: SourceSpec, context: NodeContext, done: MigrationSession['done'] = null): void {
     const { migrationId, guestName } = spec.terms;
     this.stopExpecting(migrationIdOfAttempt(migrationId));
-    if (spec.isResumed) this.#options.view.inherited.add(migrationIdOfAttempt(migrationId));
+    if (spec.isResumedPrecopy)
+      this.#options.view.inheritedMigrationIds.add(migrationIdOfAttempt(migrationId));
     const managed = this.#guests.get(guestName);
     if (managed !== undefined && spec.guest !== null) managed.migrationId = migrationId;
     const { id } = this.#options;
@@ -190,17 +191,17 @@ export class SessionTable {
       link: this.#links.get(spec.to),
       maxBandwidth: () => this.#bandwidthLimitTo(spec.to),
       wallMs: this.#options.wallMs,
-      hasSuccessor: () => {
-        const now = this.#guests.get(guestName)?.guest ?? spec.guest;
-        return now !== spec.guest || this.isReceiving(guestName);
+      hasNewerVmProcess: () => {
+        const currentGuest = this.#guests.get(guestName)?.guest ?? spec.guest;
+        return currentGuest !== spec.guest || this.isReceiving(guestName);
       },
       ...this.#sessionDependencies(migrationId, guestName, context),
       publish: (status) => this.#publish(status, spec.to),
       finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),
     };
     let session: SourceSession | null = null;
-    const begin = (own: ActorContext<SourceMessage>): SourceSession => {
-      session = new SourceSession(options, own);
+    const begin = (sessionContext: ActorContext<SourceMessage>): SourceSession => {
+      session = new SourceSession(options, sessionContext);
       return session;
     };
     const ref = this.#spawn<SourceMessage>(migrationId, begin, context);
@@ -210,8 +211,8 @@ export class SessionTable {
       side: 'source',
       guestName,
       ref,
-      isResumed: spec.isResumed ?? false,
-      copy: () => session?.copy ?? 'unknown',
+      isResumed: spec.isResumedPrecopy ?? false,
+      frozenCopyState: () => session?.copy ?? 'unknown',
       holdStage: () => session?.holdStage ?? null,
       heldTransfers: heldTransferCount(spec.terms),
       transfers: countTransfers(spec.terms, 'source'),
@@ -238,9 +239,9 @@ export class SessionTable {
       preparations: () => this.#options.view.preparations,
       link: this.#links.get(from),
       ...this.#sessionDependencies(migrationId, guestName, context),
-      publish: (status) => this.#publish(status, null),
-      received: (guest, epoch, state) => received(succeeded({ guest, epoch, state })),
-      finished: context.completion((outcome) => ({
+      publishStatus: (status) => this.#publish(status, null),
+      onGuestReceived: (guest, epoch, state) => received(succeeded({ guest, epoch, state })),
+      onFinished: context.completion((outcome) => ({
         type: 'destinationFinished',
         migrationId,
         outcome,
@@ -248,7 +249,7 @@ export class SessionTable {
     };
     const ref = this.#spawn<DestinationMessage>(
       migrationId,
-      (own) => new DestinationSession(options, own),
+      (sessionContext) => new DestinationSession(options, sessionContext),
       context,
     );
     this.#sessions.set(migrationId, {
@@ -271,16 +272,16 @@ export class SessionTable {
   ): void {
     const session = this.#sessions.get(migrationId);
     if (!outcome.ok || session === undefined) return;
-    const { result, receipt, isPeerFull } = outcome.value;
+    const { result, receipt, willRequeue } = outcome.value;
     const managed = this.#guests.get(session.guestName);
     if (managed?.migrationId === migrationId) {
       if (result.type === 'stayed') this.#guests.onMigrationFailed(session.guestName, context);
       else this.#guests.forget(session.guestName);
     }
-    const difference = receipt && mismatchErrorOf(receipt);
-    if (difference) context.effect(() => reportFault(this.#options, difference));
+    const mismatchError = receipt && mismatchErrorOf(receipt);
+    if (mismatchError) context.effect(() => reportFault(this.#options, mismatchError));
     const { done } = session;
-    if (done === null || isPeerFull) return;
+    if (done === null || willRequeue) return;
     context.effect(() => {
       if (receipt !== null)
         done(succeeded({ ...receipt, migrationId: migrationIdOfAttempt(migrationId) }));
@@ -294,19 +295,19 @@ export class SessionTable {
 
   #spawn<M extends { readonly type: string }>(
     migrationId: string,
-    initialState: (own: ActorContext<M>) => SessionState<M>,
+    initialState: (sessionContext: ActorContext<M>) => SessionState<M>,
     context: NodeContext,
   ): ActorRef<M> {
     const ref = context.spawn<SessionState<M>, M>({
       name: `migration-${migrationId}`,
       mailboxLimit: SESSION_MAILBOX_LIMIT,
       initialState,
-      behavior: (session, message, own) => {
-        session.receive(message, own);
+      behavior: (session, message, sessionContext) => {
+        session.receive(message, sessionContext);
         return session;
       },
       onStop: (session) => session.stopped(),
-      onUnread: refuseRequests(() => migrationEndedError(migrationIdOfAttempt(migrationId))),
+      onUnread: failUnreadRequests(() => migrationEndedError(migrationIdOfAttempt(migrationId))),
     });
     context.watch(ref, () => ({ type: 'sessionEnded', migrationId }));
     return ref;
@@ -325,7 +326,7 @@ export class SessionTable {
   }
 
   #bandwidthLimitTo(peer: string): number {
-    return this.#options.view.bandwidth.get(peer) ?? 0;
+    return this.#options.view.bandwidthLimitByPeer.get(peer) ?? 0;
   }
 
   #sessionDependencies(

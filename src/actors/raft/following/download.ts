@@ -8,7 +8,7 @@ import type { ReplicaMessage } from '../messages.ts';
 export class SnapshotDownload {
   readonly snapshot: Snapshot;
   readonly #data: Uint8Array;
-  bytes = 0;
+  receivedBytes = 0;
   hashed: HashedData | null = null;
   #isHashing = false;
 
@@ -18,14 +18,14 @@ export class SnapshotDownload {
   }
 
   get isComplete(): boolean {
-    return this.bytes === this.#data.length;
+    return this.receivedBytes === this.#data.length;
   }
 
   /** Returns false unless the chunk is the next one. */
   add(offset: number, chunk: Uint8Array): boolean {
-    if (offset !== this.bytes || this.#isHashing) return false;
+    if (offset !== this.receivedBytes || this.#isHashing) return false;
     this.#data.set(chunk, offset);
-    this.bytes += chunk.length;
+    this.receivedBytes += chunk.length;
     return true;
   }
 

@@ -12,11 +12,11 @@ import { entryToWire, replicaPath } from '../wire.ts';
 const BUFFERED_ENTRIES_MAX = 4096;
 const BUFFERED_BYTES_MAX = 4 << 20;
 /** The most unacknowledged bytes in flight to one follower. */
-const WINDOW_BYTES = 1 << 20;
-const MESSAGE_BYTES = 128 << 10;
+const UNACKED_BYTES_MAX = 1 << 20;
+const FEED_MESSAGE_BYTES = 128 << 10;
 const FOLLOWERS_MAX = 1024;
 /** A follower that is silent for this long is forgotten. Followers poll every second. */
-const SILENT_US = 5_000_000;
+const FOLLOWER_EXPIRY_US = 5_000_000;
 
 export interface FeedOptions {
   readonly group: string;
@@ -42,7 +42,7 @@ interface BufferedEntry {
   readonly bytes: number;
 }
 
-interface State extends HashedData {
+interface EncodedSnapshot extends HashedData {
   readonly index: number;
 }
 
@@ -52,14 +52,14 @@ export class ReplicaFeed {
   #buffer: BufferedEntry[] = [];
   #bufferedBytes = 0;
   /** The index of the newest entry that was committed here. */
-  #lastIndex: number;
-  #state: State | null = null;
+  #lastCommittedIndex: number;
+  #encodedSnapshot: EncodedSnapshot | null = null;
   #isEncoding = false;
   #hasNewEntries = false;
 
   constructor(options: FeedOptions, appliedIndex: number) {
     this.#options = options;
-    this.#lastIndex = appliedIndex;
+    this.#lastCommittedIndex = appliedIndex;
   }
 
   /** Entries were committed since the last {@link flush}, and there is at least one follower. */
@@ -76,7 +76,7 @@ export class ReplicaFeed {
     if (last === undefined) return;
     if (this.#followers.size === 0) return this.restored(last.index);
     this.#hasNewEntries = true;
-    this.#lastIndex = last.index;
+    this.#lastCommittedIndex = last.index;
     for (const entry of entries) {
       const bytes = entryBytes(entry);
       this.#buffer.push({ entry, bytes });
@@ -96,7 +96,7 @@ export class ReplicaFeed {
   restored(index: number): void {
     this.#buffer = [];
     this.#bufferedBytes = 0;
-    this.#lastIndex = index;
+    this.#lastCommittedIndex = index;
   }
 
   onFollowRequest(peer: string, request: dwcp.IRaftFollow, nowUs: number): void {
@@ -120,7 +120,7 @@ export class ReplicaFeed {
       if (this.#hasEntriesAfter(follower.sentIndex)) this.#feed(peer, follower);
       // The entries that this follower needs are no longer buffered. Skip them; its next request
       // gets a snapshot.
-      else follower.sentIndex = this.#lastIndex;
+      else follower.sentIndex = this.#lastCommittedIndex;
     }
   }
 
@@ -129,29 +129,29 @@ export class ReplicaFeed {
    * true if the follower is ahead of us, which happens when it last read from another voter.
    */
   #hasEntriesAfter(index: number): boolean {
-    return index + 1 >= (this.#buffer[0]?.entry.index ?? this.#lastIndex + 1);
+    return index + 1 >= (this.#buffer[0]?.entry.index ?? this.#lastCommittedIndex + 1);
   }
 
   /** Sends the entries that fit the follower's window. Returns false if it sent none. */
   #feed(peer: string, follower: Follower): boolean {
     const first = this.#buffer[0]?.entry.index ?? 0;
-    let waiting = 0;
+    let unackedBytes = 0;
     for (let at = follower.appliedIndex + 1; at <= follower.sentIndex; at += 1) {
-      waiting += this.#buffer[at - first]?.bytes ?? 0;
+      unackedBytes += this.#buffer[at - first]?.bytes ?? 0;
     }
     let hasSent = false;
-    while (follower.sentIndex < this.#lastIndex && waiting < WINDOW_BYTES) {
+    while (follower.sentIndex < this.#lastCommittedIndex && unackedBytes < UNACKED_BYTES_MAX) {
       const previousIndex = follower.sentIndex;
       const entries: dwcp.IRaftEntry[] = [];
       let bytes = 0;
-      for (let at = previousIndex + 1 - first; bytes < MESSAGE_BYTES; at += 1) {
+      for (let at = previousIndex + 1 - first; bytes < FEED_MESSAGE_BYTES; at += 1) {
         const buffered = this.#buffer[at];
         if (buffered === undefined) break;
         entries.push(entryToWire(buffered.entry));
         bytes += buffered.bytes;
       }
       follower.sentIndex += entries.length;
-      waiting += bytes;
+      unackedBytes += bytes;
       hasSent = true;
       this.#send(peer, { entries: { previousIndex, entries } });
     }
@@ -159,24 +159,28 @@ export class ReplicaFeed {
   }
 
   #sendState(peer: string, request: dwcp.IRaftFollow): void {
-    const isGoingOn = this.#state !== null && request.stateIndex === this.#state.index;
-    if (this.#state === null || (!isGoingOn && !this.#hasEntriesAfter(this.#state.index)))
+    const isContinuation =
+      this.#encodedSnapshot !== null && request.stateIndex === this.#encodedSnapshot.index;
+    if (
+      this.#encodedSnapshot === null ||
+      (!isContinuation && !this.#hasEntriesAfter(this.#encodedSnapshot.index))
+    )
       this.#encode();
     // A large state takes many turns, and the follower asks again.
-    if (this.#state === null) return this.#send(peer, {});
-    const { index, data, digest } = this.#state;
+    if (this.#encodedSnapshot === null) return this.#send(peer, {});
+    const { index, data, digest } = this.#encodedSnapshot;
     // Nothing is committed yet, or this voter is still loading its own state.
     if (index === 0) {
-      this.#state = null;
+      this.#encodedSnapshot = null;
       return this.#send(peer, {});
     }
-    const offset = isGoingOn ? Math.min(request.stateBytes ?? 0, data.length) : 0;
+    const offset = isContinuation ? Math.min(request.stateBytes ?? 0, data.length) : 0;
     const state = {
       index,
       sizeBytes: data.length,
       digest,
       offset,
-      data: data.subarray(offset, offset + MESSAGE_BYTES),
+      data: data.subarray(offset, offset + FEED_MESSAGE_BYTES),
     };
     this.#send(peer, { state });
   }
@@ -184,11 +188,11 @@ export class ReplicaFeed {
   #encode(): void {
     if (this.#isEncoding) return;
     this.#isEncoding = true;
-    this.#state = null;
+    this.#encodedSnapshot = null;
     const { index, parts } = this.#options.encode();
     joinAndHash(this.#options.digest, parts, (hashed) => {
       this.#isEncoding = false;
-      this.#state = { index, ...hashed };
+      this.#encodedSnapshot = { index, ...hashed };
     });
   }
 
@@ -202,7 +206,7 @@ export class ReplicaFeed {
 
   #forgetSilent(nowUs: number): void {
     for (const [peer, { lastContactUs }] of this.#followers) {
-      if (nowUs - lastContactUs > SILENT_US) this.#followers.delete(peer);
+      if (nowUs - lastContactUs > FOLLOWER_EXPIRY_US) this.#followers.delete(peer);
     }
   }
 }

@@ -15,18 +15,18 @@ import type { Random } from '../../../ports/random.ts';
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import type { Command } from '../../../protocols/raft/types.ts';
-import { nextBeatUs } from '../../../util/beat.ts';
+import { nextAlignedTickUs } from '../../../util/beat.ts';
 import { failed, succeeded } from '../../../util/errors.ts';
 import { noQuorumError, type ReplicaStatus } from '../../consensus/messages.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
-import { refuseRequests } from '../../host/unread.ts';
+import { failUnreadRequests } from '../../host/unread.ts';
 import { packForwardedCommands } from '../batch.ts';
 import { ReplicaMachine } from '../machine.ts';
 import type { ReplicaMessage } from '../messages.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS } from '../options.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from '../proposals.ts';
 import { encodeProposals, replicaPath } from '../wire.ts';
-import { decodeFollowed, decodeRaft, type FeedData, type FollowedHeader } from '../wire-decode.ts';
+import { decodeFeedMessage, decodeRaft, type FeedData, type FeedHeader } from '../wire-decode.ts';
 import { SnapshotDownload } from './download.ts';
 import { notVoterError, replicaReplacedError } from './errors.ts';
 import { ReplicaFeed } from './feed.ts';
@@ -52,9 +52,9 @@ const MAILBOX_LIMIT = 16_384;
 const MESSAGE_BYTES = REPLICA_LIMITS.messageBytes;
 /** How often timeouts and retries are checked while this host waits for something. */
 const TICK_US = 200_000;
-const ASK_EVERY_US = 1_000_000;
+const FEED_POLL_INTERVAL_US = 1_000_000;
 /** If the host that supplies the replicated log is silent for this long, switch to another host. */
-const SILENT_US = 2_500_000;
+const FEEDER_TIMEOUT_US = 2_500_000;
 
 export function followerActor(options: FollowerOptions): SpawnOptions<Follower, ReplicaMessage> {
   return {
@@ -66,15 +66,15 @@ export function followerActor(options: FollowerOptions): SpawnOptions<Follower, 
       return follower;
     },
     onStop: (follower) => follower.close(),
-    onUnread: refuseRequests(replicaReplacedError),
+    onUnread: failUnreadRequests(replicaReplacedError),
   };
 }
 
 class Follower {
   readonly #options: FollowerOptions;
   readonly #proposals: ReplicaProposals;
-  readonly #peers = new Set<string>();
-  readonly #stream: ReturnType<Random['stream']>;
+  readonly #linkedPeers = new Set<string>();
+  readonly #randomStream: ReturnType<Random['stream']>;
   #group: string | null;
   #machine: ReplicaMachine | null = null;
   /** Serves the log onward to other non-voting hosts. Null until the first of them asks. */
@@ -82,18 +82,18 @@ class Follower {
   /**
    * The host that this follower reads the log from, and when we last polled it and heard from it.
    */
-  #feeder: string | null = null;
-  #askedUs = Number.NEGATIVE_INFINITY;
+  #feederHost: string | null = null;
+  #lastFeedRequestUs = Number.NEGATIVE_INFINITY;
   #lastContactUs = Number.NEGATIVE_INFINITY;
-  #header: FollowedHeader | null = null;
-  #state: SnapshotDownload | null = null;
+  #lastFeedHeader: FeedHeader | null = null;
+  #snapshotDownload: SnapshotDownload | null = null;
   #lastReportedStatus = '';
 
   constructor(options: FollowerOptions, context: FollowerContext) {
     this.#options = options;
     this.#group = options.group;
     const { random } = options;
-    this.#stream = random.stream('follower');
+    this.#randomStream = random.stream('follower');
     this.#proposals = new ReplicaProposals(PROPOSAL_LIMITS, MESSAGE_BYTES, () =>
       makeNonce((count) => random.bytes(count)),
     );
@@ -125,12 +125,12 @@ class Follower {
       case 'status':
         return message.done(succeeded(this.#status()));
       case 'linkUp':
-        this.#peers.add(message.peer);
-        if (this.#feeder === null) this.#requestFeed(context);
+        this.#linkedPeers.add(message.peer);
+        if (this.#feederHost === null) this.#requestFeed(context);
         return;
       case 'linkDown':
-        this.#peers.delete(message.peer);
-        if (this.#feeder === message.peer) this.#leaveFeeder(context);
+        this.#linkedPeers.delete(message.peer);
+        if (this.#feederHost === message.peer) this.#leaveFeeder(context);
         return;
       case 'envelope':
         return this.#onEnvelope(message.peer, message.envelope, context);
@@ -152,20 +152,20 @@ class Follower {
     const { raftFollowed, raftRejections } = envelope;
     if (raftRejections) return this.#proposals.sendAgain();
     if (!raftFollowed) return this.#serve(peer, envelope, context);
-    if (peer !== this.#feeder) return;
-    const decoded = decodeFollowed(raftFollowed);
+    if (peer !== this.#feederHost) return;
+    const decoded = decodeFeedMessage(raftFollowed);
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message, context);
-    const { header, followed } = decoded.value;
+    const { header, followed: feedData } = decoded.value;
     if (this.#group !== null && header.group !== this.#group) {
       return this.#refuse(peer, `it belongs to cluster ${header.group}`, context);
     }
     // A host that supplies us with the log but is cut off from the leader still sends empty
     // replies. Those do not count as signs of life, so we time out and switch to another host.
-    if (header.leader !== null || followed.type !== 'nothing')
+    if (header.leader !== null || feedData.type !== 'nothing')
       this.#lastContactUs = context.nowUs();
-    if (this.#header?.leader !== header.leader) this.#proposals.sendAgain();
-    this.#header = header;
-    if (this.#onFeedData(followed, context)) this.#requestFeed(context);
+    if (this.#lastFeedHeader?.leader !== header.leader) this.#proposals.sendAgain();
+    this.#lastFeedHeader = header;
+    if (this.#onFeedData(feedData, context)) this.#requestFeed(context);
     this.#propose(context);
     this.#reportStatus();
   }
@@ -174,16 +174,16 @@ class Follower {
    * Handles a reply from the host that supplies the log. Returns true if it brought something new,
    * in which case that host should be asked for more.
    */
-  #onFeedData(followed: FeedData, context: FollowerContext): boolean {
-    if (followed.type === 'founders') {
-      this.#machine ??= this.#bootstrap(followed.founders);
+  #onFeedData(feedData: FeedData, context: FollowerContext): boolean {
+    if (feedData.type === 'founders') {
+      this.#machine ??= this.#bootstrap(feedData.founders);
       return true;
     }
     const machine = this.#machine;
-    if (followed.type === 'nothing' || machine === null) return false;
-    if (followed.type === 'state') return this.#takeState(followed, context);
+    if (feedData.type === 'nothing' || machine === null) return false;
+    if (feedData.type === 'state') return this.#takeState(feedData, context);
     const next = machine.appliedIndex + 1;
-    const newEntries = followed.entries.filter(({ index }) => index >= next);
+    const newEntries = feedData.entries.filter(({ index }) => index >= next);
     if (newEntries[0]?.index !== next) return false;
     this.#feed?.committed(newEntries);
     this.#feed?.flush();
@@ -194,20 +194,20 @@ class Follower {
   #takeState(chunk: FeedData & { type: 'state' }, context: FollowerContext): boolean {
     const { snapshot } = chunk;
     if (snapshot.index <= (this.#machine?.appliedIndex ?? 0)) return false;
-    const isSame = this.#state?.snapshot.digest === snapshot.digest;
-    if (!isSame) this.#state = new SnapshotDownload(snapshot);
-    if (!this.#state?.add(chunk.offset, chunk.data)) return !isSame;
-    if (!this.#state.isComplete) return true;
-    this.#state.hash(this.#options.digest, context);
+    const isSameSnapshot = this.#snapshotDownload?.snapshot.digest === snapshot.digest;
+    if (!isSameSnapshot) this.#snapshotDownload = new SnapshotDownload(snapshot);
+    if (!this.#snapshotDownload?.add(chunk.offset, chunk.data)) return !isSameSnapshot;
+    if (!this.#snapshotDownload.isComplete) return true;
+    this.#snapshotDownload.hash(this.#options.digest, context);
     return this.#install();
   }
 
   /** Restores the state from a snapshot that is complete and hashed. Returns false if it did not. */
   #install(): boolean {
-    const [state, machine] = [this.#state, this.#machine];
+    const [state, machine] = [this.#snapshotDownload, this.#machine];
     if (!state?.hashed || machine === null) return false;
     const { index, digest } = state.snapshot;
-    this.#state = null;
+    this.#snapshotDownload = null;
     if (index <= machine.appliedIndex) return false;
     if (machine.restored(state.snapshot, state.hashed)) {
       this.#feed?.restored(index);
@@ -219,18 +219,18 @@ class Follower {
   }
 
   #bootstrap(initialVoters: readonly string[]): ReplicaMachine {
-    this.#group = this.#header?.group ?? '';
+    this.#group = this.#lastFeedHeader?.group ?? '';
     this.#options.onInitialVoters(initialVoters);
     return this.#newMachine();
   }
 
   #newMachine(): ReplicaMachine {
     const { application } = this.#options;
-    const nothing = (): void => {};
+    const noop = (): void => {};
     return new ReplicaMachine(application, this.#proposals, {
-      load: nothing,
-      save: nothing,
-      applied: (index) => this.#options.onApplied(index),
+      loadSnapshot: noop,
+      saveSnapshot: noop,
+      onApplied: (index) => this.#options.onApplied(index),
     });
   }
 
@@ -252,7 +252,11 @@ class Follower {
       digest,
       send,
     } = this.#options;
-    const [machine, group, ownHostRecord] = [this.#machine, this.#header?.group, hosts.get(self)];
+    const [machine, group, ownHostRecord] = [
+      this.#machine,
+      this.#lastFeedHeader?.group,
+      hosts.get(self),
+    ];
     if (machine === null || group === undefined || ownHostRecord === null) return;
     if ((hosts.numberOf(peer) ?? 0) <= ownHostRecord.number) return;
     if (!envelope.raftFollow) {
@@ -268,8 +272,11 @@ class Follower {
         digest,
         send,
         encode: () => machine.encode(),
-        status: () => ({ term: this.#header?.term ?? 0, commitIndex: this.#header?.commit ?? 0 }),
-        leader: () => this.#header?.leader ?? null,
+        status: () => ({
+          term: this.#lastFeedHeader?.term ?? 0,
+          commitIndex: this.#lastFeedHeader?.commit ?? 0,
+        }),
+        leader: () => this.#lastFeedHeader?.leader ?? null,
       },
       machine.appliedIndex,
     );
@@ -281,60 +288,63 @@ class Follower {
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
     this.#install();
-    if (this.#feeder !== null && nowUs - this.#lastContactUs > SILENT_US)
+    if (this.#feederHost !== null && nowUs - this.#lastContactUs > FEEDER_TIMEOUT_US)
       this.#leaveFeeder(context);
-    else if (nowUs >= nextBeatUs(this.#askedUs, ASK_EVERY_US)) this.#requestFeed(context);
+    else if (nowUs >= nextAlignedTickUs(this.#lastFeedRequestUs, FEED_POLL_INTERVAL_US))
+      this.#requestFeed(context);
     this.#proposals.expire(nowUs, () => noQuorumError(this.#status()));
     this.#proposals.silentSince(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
     const isWaiting = this.#proposals.count > 0;
     if (isWaiting) this.#wakeVoters();
-    const isCalm = !isWaiting && this.#lastContactUs >= nowUs - SILENT_US + ASK_EVERY_US;
-    this.#tickLater(context, isCalm ? ASK_EVERY_US : TICK_US);
+    const isIdleAndFed =
+      !isWaiting && this.#lastContactUs >= nowUs - FEEDER_TIMEOUT_US + FEED_POLL_INTERVAL_US;
+    this.#tickLater(context, isIdleAndFed ? FEED_POLL_INTERVAL_US : TICK_US);
   }
 
   /** Commands go straight to the leader. If it is silent, the voters may rest without noticing. */
   #wakeVoters(): void {
-    if (this.#feeder === null || this.#group === null) return;
-    this.#options.send(this.#feeder, encodeProposals(this.#group, [], true));
+    if (this.#feederHost === null || this.#group === null) return;
+    this.#options.send(this.#feederHost, encodeProposals(this.#group, [], true));
   }
 
   #tickLater(context: FollowerContext, periodUs: number): void {
-    context.setTimer('tick', nextBeatUs(context.nowUs(), periodUs), { type: 'tick' });
+    context.setTimer('tick', nextAlignedTickUs(context.nowUs(), periodUs), { type: 'tick' });
   }
 
   #leaveFeeder(context: FollowerContext): void {
-    const before = this.#feeder;
-    this.#feeder = null;
-    this.#header = null;
-    this.#state = null;
+    const before = this.#feederHost;
+    this.#feederHost = null;
+    this.#lastFeedHeader = null;
+    this.#snapshotDownload = null;
     this.#requestFeed(context, before);
     this.#reportStatus();
   }
 
   #requestFeed(context: FollowerContext, excludedPeer: string | null = null): void {
     const nowUs = context.nowUs();
-    if (this.#feeder === null) {
-      const others = [...this.#peers].filter((peer) => peer !== excludedPeer).sort();
-      const choice = others.length === 0 ? [...this.#peers] : others;
-      this.#feeder = choice[this.#stream.below(Math.max(1, choice.length))] ?? null;
+    if (this.#feederHost === null) {
+      const others = [...this.#linkedPeers].filter((peer) => peer !== excludedPeer).sort();
+      const candidates = others.length === 0 ? [...this.#linkedPeers] : others;
+      this.#feederHost =
+        candidates[this.#randomStream.below(Math.max(1, candidates.length))] ?? null;
       this.#lastContactUs = nowUs;
     }
-    if (this.#feeder === null) return;
-    this.#askedUs = nowUs;
+    if (this.#feederHost === null) return;
+    this.#lastFeedRequestUs = nowUs;
     const group = this.#group ?? '';
     const path = replicaPath(group);
     const raftFollow = {
       group,
       appliedIndex: this.#machine?.appliedIndex ?? 0,
-      stateIndex: this.#state?.snapshot.index ?? 0,
-      stateBytes: this.#state?.bytes ?? 0,
+      stateIndex: this.#snapshotDownload?.snapshot.index ?? 0,
+      stateBytes: this.#snapshotDownload?.receivedBytes ?? 0,
     };
-    this.#options.send(this.#feeder, { from: path, to: path, raftFollow });
+    this.#options.send(this.#feederHost, { from: path, to: path, raftFollow });
   }
 
   #propose(context: FollowerContext): void {
-    if (this.#header?.leader && this.#machine !== null)
+    if (this.#lastFeedHeader?.leader && this.#machine !== null)
       this.#forward(this.#proposals.take(context.nowUs()));
   }
 
@@ -343,9 +353,9 @@ class Follower {
    * supplies us with the log.
    */
   #forward(commands: readonly Command[]): void {
-    const leader = this.#header?.leader ?? null;
-    if (leader === null || this.#feeder === null) return;
-    const to = this.#peers.has(leader) ? leader : this.#feeder;
+    const leader = this.#lastFeedHeader?.leader ?? null;
+    if (leader === null || this.#feederHost === null) return;
+    const to = this.#linkedPeers.has(leader) ? leader : this.#feederHost;
     for (const envelope of packForwardedCommands(
       this.#group ?? '',
       commands,
@@ -370,7 +380,7 @@ class Follower {
     const { self, application } = this.#options;
     const voters = application.hosts.list().filter(({ seat }) => seat === 'voter');
     const appliedIndex = this.#machine?.appliedIndex ?? 0;
-    const { leader = null, term = 0, commit = 0 } = this.#header ?? {};
+    const { leader = null, term = 0, commit = 0 } = this.#lastFeedHeader ?? {};
     return {
       group: this.#group ?? '',
       self,
@@ -389,9 +399,9 @@ class Follower {
   }
 
   #problem(): string | null {
-    if (this.#header === null)
+    if (this.#lastFeedHeader === null)
       return 'this host is not a voter, and cannot reach any voter of its cluster';
-    if (this.#header.leader === null) return `${this.#feeder} knows of no leader`;
+    if (this.#lastFeedHeader.leader === null) return `${this.#feederHost} knows of no leader`;
     return this.#machine === null ? "this host is still receiving the cluster's state" : null;
   }
 }

@@ -7,10 +7,10 @@
 import type { ActorRef, TellResult } from '../../host/system.ts';
 import type { ReplicaMessage } from '../messages.ts';
 
-export class Member implements ActorRef<ReplicaMessage> {
+export class ReplicaRouter implements ActorRef<ReplicaMessage> {
   readonly path = '/member';
   readonly incarnation = 0;
-  readonly #links = new Set<string>();
+  readonly #linkedPeers = new Set<string>();
   #activeReplica: ActorRef<ReplicaMessage>;
   /** A replica that has no vote yet. */
   #learner: ActorRef<ReplicaMessage> | null = null;
@@ -20,8 +20,8 @@ export class Member implements ActorRef<ReplicaMessage> {
   }
 
   tell(message: ReplicaMessage): TellResult {
-    if (message.type === 'linkUp') this.#links.add(message.peer);
-    if (message.type === 'linkDown') this.#links.delete(message.peer);
+    if (message.type === 'linkUp') this.#linkedPeers.add(message.peer);
+    if (message.type === 'linkDown') this.#linkedPeers.delete(message.peer);
     if (message.type === 'linkUp' || message.type === 'linkDown') {
       this.#learner?.tell(message);
       return this.#activeReplica.tell(message);
@@ -35,7 +35,7 @@ export class Member implements ActorRef<ReplicaMessage> {
 
   setLearner(replica: ActorRef<ReplicaMessage>): void {
     this.#learner = replica;
-    for (const peer of this.#links) replica.tell({ type: 'linkUp', peer });
+    for (const peer of this.#linkedPeers) replica.tell({ type: 'linkUp', peer });
   }
 
   /** Called when the learner becomes a voter. Returns the follower, which the caller must stop. */

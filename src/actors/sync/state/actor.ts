@@ -11,12 +11,12 @@ import type {
   StateShelf,
 } from '../../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../../ports/transport.ts';
-import { BulkState } from '../../../protocols/sync/state/bulk-state.ts';
+import { BulkStateDistributor } from '../../../protocols/sync/state/bulk-state.ts';
 import type { StateEffect, StateInput } from '../../../protocols/sync/state/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
-import type { HostsMessage } from '../../membership/actor-body.ts';
+import type { HostsChangedMessage } from '../../membership/actor-body.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
 import { decodeState, encodeState } from './wire.ts';
@@ -25,7 +25,7 @@ import { decodeState, encodeState } from './wire.ts';
  * A request to send a named blob of state to other hosts. Only one per name may be in progress. If
  * `tell` returns `full` or `dead`, the sender must complete `done` itself.
  */
-interface Publication extends Pick<PublishOptions, 'to' | 'onProgress'> {
+interface PublishRequest extends Pick<PublishOptions, 'to' | 'onProgress'> {
   readonly type: 'publish';
   readonly manifest: StateManifest;
   readonly done: Completion<readonly StateProgress[]>;
@@ -33,33 +33,33 @@ interface Publication extends Pick<PublishOptions, 'to' | 'onProgress'> {
 
 export type StateActorMessage =
   | PeerEvent
-  | HostsMessage
-  | Publication
+  | HostsChangedMessage
+  | PublishRequest
   | Exclude<StateInput, { type: 'publish' | 'heard' | 'linkUp' | 'linkDown' }>;
 
 /**
  * Which kind of data a bulk state transfer carries: the embedding application's (`state`) or Raft
  * snapshots (`catch-up`). Each kind has its own directory, message route and limits.
  */
-export type StateSpace = 'state' | 'catch-up';
+export type StateNamespace = 'state' | 'catch-up';
 
 type Context = ActorContext<StateActorMessage>;
 
 export class StateActor {
   readonly #dependencies: ProtocolDependencies;
   readonly #shelf: StateShelf;
-  readonly #space: StateSpace;
-  readonly #core: BulkState;
+  readonly #namespace: StateNamespace;
+  readonly #core: BulkStateDistributor;
   readonly #links = new Map<string, BulkLink>();
-  readonly #publications = new Map<string, Publication>();
+  readonly #publications = new Map<string, PublishRequest>();
   readonly #transfers = new Map<ChunkTransfer, { verify?(): void; close(): void }>();
   #hosts: ReadonlySet<string> = new Set();
 
-  constructor(dependencies: ProtocolDependencies, shelf: StateShelf, space: StateSpace) {
-    this.#space = space;
+  constructor(dependencies: ProtocolDependencies, shelf: StateShelf, space: StateNamespace) {
+    this.#namespace = space;
     this.#dependencies = dependencies;
     this.#shelf = shelf;
-    this.#core = new BulkState(dependencies.self, dependencies.random.stream(space));
+    this.#core = new BulkStateDistributor(dependencies.self, dependencies.random.stream(space));
   }
 
   receive(message: StateActorMessage, context: Context): void {
@@ -133,7 +133,7 @@ export class StateActor {
         this.#transfers.get(effect.transfer)?.close();
         return void this.#transfers.delete(effect.transfer);
       case 'arrived': {
-        if (this.#space !== 'state') return;
+        if (this.#namespace !== 'state') return;
         const { origin, name } = effect.manifest;
         return context.effect(() => view.events$.next({ type: 'state', origin, name }));
       }

@@ -7,12 +7,12 @@ import { join } from 'node:path';
 import type { OpenRaftLog, SnapshotCarrier } from '../../../protocols/raft/log-storage.ts';
 import { FileShelf } from '../../../transports/state/file-shelf.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { StateFacade } from './facade.ts';
 
-export class StateCarrier implements SnapshotCarrier {
+export class StateSnapshotCarrier implements SnapshotCarrier {
   readonly state: StateFacade;
-  #deliveries = 0;
+  #activeDeliveryCount = 0;
 
   constructor(dataDir: string) {
     this.state = new StateFacade(new FileShelf(join(dataDir, 'catch-up')), 'catch-up');
@@ -30,18 +30,21 @@ export class StateCarrier implements SnapshotCarrier {
   }
 
   deliver(to: string, name: string, data: Uint8Array, done: Completion<void>): void {
-    complete(async () => {
-      this.#deliveries += 1;
+    completeFromPromise(async () => {
+      this.#activeDeliveryCount += 1;
       try {
         await this.state.publish(name, data, { to: [to] });
       } finally {
-        this.#deliveries -= 1;
-        if (this.#deliveries === 0) await this.state.clear();
+        this.#activeDeliveryCount -= 1;
+        if (this.#activeDeliveryCount === 0) await this.state.clear();
       }
     }, done);
   }
 
   collect(from: string, name: string, done: Completion<Uint8Array | null>): void {
-    complete(() => this.state.read({ origin: from, name }).finally(() => this.state.clear()), done);
+    completeFromPromise(
+      () => this.state.read({ origin: from, name }).finally(() => this.state.clear()),
+      done,
+    );
   }
 }

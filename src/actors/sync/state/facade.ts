@@ -18,16 +18,16 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { nodeId } from '../../../util/input/name.ts';
 import { validateInput } from '../../../util/input/validator.ts';
-import { type CallOptions, OpenCalls } from '../../../util/open-calls.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
+import { type CallOptions, PendingCalls } from '../../../util/open-calls.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { handlerFailed } from '../../embedder/guarded.ts';
+import { handlerFailedError } from '../../embedder/guarded.ts';
 import type { ActorRef } from '../../host/system.ts';
-import { spawnBody } from '../../membership/actor-body.ts';
+import { spawnHostWatchingActor } from '../../membership/actor-body.ts';
 import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
-import { StateActor, type StateActorMessage, type StateSpace } from './actor.ts';
+import { StateActor, type StateActorMessage, type StateNamespace } from './actor.ts';
 
-const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
+const STATE_BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
 export class StateFacade implements SharedState {
   /**
@@ -37,42 +37,45 @@ export class StateFacade implements SharedState {
   /** Reports an exception of the caller's `onProgress`. */
   onException: (error: DwcpError) => void = () => {};
   readonly #shelf: StateStore;
-  readonly #calls = new OpenCalls();
-  readonly #publishing = new Set<string>();
-  #spawned: {
+  readonly #calls = new PendingCalls();
+  readonly #namesBeingPublished = new Set<string>();
+  #spawnedActor: {
     readonly actor: ActorRef<StateActorMessage>;
     readonly dependencies: ProtocolDependencies;
   } | null = null;
 
-  constructor(shelf: StateStore, space: StateSpace = 'state') {
+  constructor(shelf: StateStore, space: StateNamespace = 'state') {
     this.#shelf = shelf;
     this.protocol = {
-      prefix: space,
+      routePrefix: space,
       spawn: (host, dependencies) => {
-        const actor = spawnBody<StateActorMessage>(
+        const actor = spawnHostWatchingActor<StateActorMessage>(
           host,
           space,
           dependencies.group,
           () => new StateActor(dependencies, this.#shelf, space),
         );
-        this.#spawned = { actor, dependencies };
+        this.#spawnedActor = { actor, dependencies };
         return actor;
       },
     };
   }
 
   async publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt> {
-    assert(this.#spawned !== null, 'a running node has spawned its protocols');
-    const { actor, dependencies } = this.#spawned;
+    assert(this.#spawnedActor !== null, 'a running node has spawned its protocols');
+    const { actor, dependencies } = this.#spawnedActor;
     const state = acceptName({ origin: dependencies.self, name });
     const to = acceptReceivers(options?.to, dependencies);
     checkBytes(name, bytes);
-    if (this.#publishing.has(name)) throw busyError(`"${name}" is already being published`);
+    if (this.#namesBeingPublished.has(name))
+      throw busyError(`"${name}" is already being published`);
     // Run the caller's listener in a promise job, so that an exception in it cannot crash the actor.
     const onProgress = (progress: StateProgress): void => {
       Promise.resolve()
         .then(() => options.onProgress?.(progress))
-        .catch((cause) => this.onException(handlerFailed(`the onProgress of "${name}"`, cause)));
+        .catch((cause) =>
+          this.onException(handlerFailedError(`the onProgress of "${name}"`, cause)),
+        );
     };
     let isWanted = true;
     const send = async (): Promise<StateReceipt> => {
@@ -85,7 +88,7 @@ export class StateFacade implements SharedState {
       });
       return { ...summaryOf(manifest), hosts };
     };
-    this.#publishing.add(name);
+    this.#namesBeingPublished.add(name);
     try {
       return await this.#call(send, options);
     } catch (error) {
@@ -94,7 +97,7 @@ export class StateFacade implements SharedState {
       actor.tell({ type: 'withdraw', name });
       throw error;
     } finally {
-      this.#publishing.delete(name);
+      this.#namesBeingPublished.delete(name);
     }
   }
 
@@ -126,7 +129,7 @@ export class StateFacade implements SharedState {
   }
 
   #call<T>(work: () => Promise<T>, options?: CallOptions): Promise<T> {
-    return this.#calls.begin<T>((done) => complete(work, done), options);
+    return this.#calls.begin<T>((done) => completeFromPromise(work, done), options);
   }
 }
 
@@ -169,8 +172,8 @@ function checkBytes(name: string, bytes: unknown): void {
       `the calling program passed the wrong type: the state "${name}" must be a Uint8Array`,
       { hint: 'Fix the calling program: encode the state as a Buffer or Uint8Array first.' },
     );
-  if (bytes.length <= BYTES_MAX) return;
-  const what = `the calling program passed too much data to publish: the state "${name}" has ${bytes.length} bytes, more than ${formatBytes(BYTES_MAX)}`;
+  if (bytes.length <= STATE_BYTES_MAX) return;
+  const what = `the calling program passed too much data to publish: the state "${name}" has ${bytes.length} bytes, more than ${formatBytes(STATE_BYTES_MAX)}`;
   throw new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Split it into several states.',
     isRetryable: false,

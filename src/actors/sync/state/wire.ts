@@ -4,11 +4,11 @@
  */
 import { dwcp } from '#wire';
 import type { StateMessage } from '../../../protocols/sync/state/types.ts';
-import { areChunks } from '../../../transports/state/chunk-file.ts';
+import { isValidChunkList } from '../../../transports/state/chunk-file.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
-import { isCount, isName, tryDecode } from '../../membership/wire.ts';
+import { isSafeCounter, isValidHostName, tryDecode } from '../../membership/wire.ts';
 
-const CODES: readonly ErrorCode[] = [
+const ACCEPTED_ERROR_CODES: readonly ErrorCode[] = [
   'ERR_DWCP_LIMIT',
   'ERR_DWCP_CORRUPT',
   'ERR_DWCP_PEER_UNREACHABLE',
@@ -25,10 +25,10 @@ export function decodeState(body: Uint8Array): StateMessage | null {
   if (offer) return offerFromWire(offer);
   if (report) return reportFromWire(report);
   const transferId = (want ?? sent)?.transferId ?? 0;
-  if (!isCount(transferId)) return null;
+  if (!isSafeCounter(transferId)) return null;
   if (sent) return { type: 'sent', transferId };
   const { origin, name, hash } = want ?? {};
-  return isName(origin) && isName(name) && hash?.length === 64
+  return isValidHostName(origin) && isValidHostName(name) && hash?.length === 64
     ? { type: 'want', origin, name, hash, transferId }
     : null;
 }
@@ -41,7 +41,13 @@ function offerFromWire(offer: dwcp.IStateOffer): StateMessage | null {
     sizeBytes,
     storedBytes,
   }));
-  if (!isName(name) || !isName(supplier) || !isCount(run) || !areChunks(chunks)) return null;
+  if (
+    !isValidHostName(name) ||
+    !isValidHostName(supplier) ||
+    !isSafeCounter(run) ||
+    !isValidChunkList(chunks)
+  )
+    return null;
   return { type: 'offer', name, run, chunks, supplier };
 }
 
@@ -59,5 +65,8 @@ function reportFromWire(report: dwcp.IStateReport): StateMessage {
 
 function errorFromWire({ code, message }: dwcp.IStateFailure): DwcpError {
   const reason = (message ?? '').slice(0, REASON_LENGTH_MAX).replace(/\p{Cc}/gu, '?');
-  return new DwcpError(CODES.find((knownCode) => knownCode === code) ?? 'ERR_DWCP_STORAGE', reason);
+  return new DwcpError(
+    ACCEPTED_ERROR_CODES.find((knownCode) => knownCode === code) ?? 'ERR_DWCP_STORAGE',
+    reason,
+  );
 }

@@ -25,13 +25,13 @@ import {
   outcomeOf,
   succeeded,
 } from '../../../util/errors.ts';
-import { mapEach, type Work } from '../../../util/slices.ts';
+import { type InterruptibleWork, mapEach } from '../../../util/slices.ts';
 import { attempt } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
 import { acceptDomainSpec, type Definition, factsOf } from '../../definitions/definition.ts';
-import { contentsOf } from '../../definitions/domain-contents.ts';
+import { domainContentsOf } from '../../definitions/domain-contents.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
-import { HookList } from './hook-list.ts';
+import { GuardedUuidList } from './hook-list.ts';
 
 export interface DomainDependencies extends KnowledgeDependencies {
   readonly definitions: Shelf<Definition>;
@@ -47,27 +47,27 @@ interface DomainIndex {
   readonly all: readonly (readonly [vm: string, domain: LoggedDomain])[];
   readonly vmByUuid: ReadonlyMap<string, string>;
   readonly uuids: readonly string[];
-  isRead: boolean;
+  isXmlParsed: boolean;
 }
 
 const DONE: VmInput = { type: 'done' };
 
 export class HostDomains {
-  readonly known: DomainKnowledge;
-  readonly hookList: HookList;
+  readonly domainKnowledge: DomainKnowledge;
+  readonly hookList: GuardedUuidList;
   readonly #dependencies: DomainDependencies;
-  readonly #starting = new Map<string, { readonly wasAllowed: boolean }>();
-  readonly #indexes = new WeakMap<object, DomainIndex>();
+  readonly #startingDomains = new Map<string, { readonly wasAllowed: boolean }>();
+  readonly #indexCache = new WeakMap<object, DomainIndex>();
 
   constructor(dependencies: DomainDependencies) {
     this.#dependencies = dependencies;
-    this.hookList = new HookList(dependencies.ports.domains?.hook);
-    this.known = {
+    this.hookList = new GuardedUuidList(dependencies.ports.domains?.hook);
+    this.domainKnowledge = {
       hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
       get: (vm) => loggedDomain(dependencies.definitions.get(vm)),
       vmOf: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
       adopterOf: (uuid) => this.hookList.adopterOf(uuid),
-      isStarting: (vm) => this.#starting.has(vm),
+      isStarting: (vm) => this.#startingDomains.has(vm),
     };
   }
 
@@ -81,22 +81,22 @@ export class HostDomains {
   }
 
   /** Parses what `all` and `vmOf` need. */
-  parseDefinitions(): Work<void> {
+  parseDefinitions(): InterruptibleWork<void> {
     return this.#dependencies.definitions.parseAll();
   }
 
   /** Parses the XML of every domain, so that no command has to do it for thousands at once. */
-  *readAhead(): Work<void> {
+  *readAhead(): InterruptibleWork<void> {
     yield* this.parseDefinitions();
     const index = this.#index();
-    if (index.isRead) return;
-    yield* mapEach(index.all, ([vm, { spec }]) => contentsOf(spec) && factsOf(vm, spec));
-    index.isRead = true;
+    if (index.isXmlParsed) return;
+    yield* mapEach(index.all, ([vm, { spec }]) => domainContentsOf(spec) && factsOf(vm, spec));
+    index.isXmlParsed = true;
   }
 
   #index(): DomainIndex {
     const definitions = this.#dependencies.definitions.all();
-    const cachedIndex = this.#indexes.get(definitions);
+    const cachedIndex = this.#indexCache.get(definitions);
     if (cachedIndex !== undefined) return cachedIndex;
     const all: [string, LoggedDomain][] = [];
     const vmByUuid = new Map<string, string>();
@@ -106,25 +106,27 @@ export class HostDomains {
       all.push([vm, domain]);
       if (!vmByUuid.has(domain.spec.uuid)) vmByUuid.set(domain.spec.uuid, vm);
     }
-    const index = { all, vmByUuid, uuids: [...vmByUuid.keys()].sort(), isRead: false };
-    this.#indexes.set(definitions, index);
+    const index = { all, vmByUuid, uuids: [...vmByUuid.keys()].sort(), isXmlParsed: false };
+    this.#indexCache.set(definitions, index);
     return index;
   }
 
-  /** The domains that this host owns and that may have a QEMU here, except those that are `shown`. */
-  runningHere(shown: { has(vm: string): boolean }): readonly string[] {
+  /** The domains that this host owns and that may have a QEMU here, except those that are `listedVms`. */
+  runningHere(listedVms: { has(vm: string): boolean }): readonly string[] {
     const { self, ownership, ports } = this.#dependencies;
-    const unseen = ownership.list().filter(({ vm, owner }) => owner === self && !shown.has(vm));
-    return unseen
+    const unlistedOwnedVms = ownership
+      .list()
+      .filter(({ vm, owner }) => owner === self && !listedVms.has(vm));
+    return unlistedOwnedVms
       .map(({ vm }) => vm)
-      .filter((vm) => this.known.get(vm) !== null && ports.domains?.mayRun(vm));
+      .filter((vm) => this.domainKnowledge.get(vm) !== null && ports.domains?.mayRun(vm));
   }
 
-  *list(): Work<readonly DefinedDomain[]> {
+  *list(): InterruptibleWork<readonly DefinedDomain[]> {
     yield* this.parseDefinitions();
     const listed = yield* mapEach(this.all(), ([vm, domain]) => {
       const { spec } = domain;
-      const [summary, contents] = [this.#summaryOf(vm, domain), contentsOf(spec)];
+      const [summary, contents] = [this.#summaryOf(vm, domain), domainContentsOf(spec)];
       if (summary === null || contents === null) return null;
       const { kind, uuid, sharedDisks } = spec;
       const proven = this.#dependencies.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
@@ -136,7 +138,7 @@ export class HostDomains {
     return listed.filter((each) => each !== null);
   }
 
-  *summaries(): Work<readonly DomainSummary[]> {
+  *summaries(): InterruptibleWork<readonly DomainSummary[]> {
     yield* this.parseDefinitions();
     const listed = yield* mapEach(this.all(), ([vm, domain]) => this.#summaryOf(vm, domain));
     return listed.filter((each) => each !== null);
@@ -161,7 +163,7 @@ export class HostDomains {
 
   names(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
     const isWanted = ({ name, uuid }: DomainId): boolean =>
-      which !== 'unmanaged' || this.known.get(name)?.spec.uuid !== uuid;
+      which !== 'unmanaged' || this.domainKnowledge.get(name)?.spec.uuid !== uuid;
     const listed: Completion<readonly DomainId[]> = (all) => {
       if (!all.ok) return done(all);
       const names = all.value.filter(isWanted).map(({ name }) => name);
@@ -188,13 +190,13 @@ export class HostDomains {
 
   /** What this host's allow list has against the domain's definition, or null. */
   objectionTo(vm: string): DwcpError | null {
-    const spec = this.known.get(vm)?.spec;
+    const spec = this.domainKnowledge.get(vm)?.spec;
     return (spec && this.#dependencies.ports.domains?.check(vm, spec)) ?? null;
   }
 
   /** The hook has let libvirt start the domain. */
   allowed(vm: string): void {
-    if (this.#starting.has(vm)) this.#starting.set(vm, { wasAllowed: true });
+    if (this.#startingDomains.has(vm)) this.#startingDomains.set(vm, { wasAllowed: true });
   }
 
   /** Starts a domain that this host has just registered. */
@@ -267,7 +269,7 @@ export class HostDomains {
       unconfirmed,
       ...(autostart && { autostart }),
     };
-    const isKnown = this.known.get(vm) !== null;
+    const isKnown = this.domainKnowledge.get(vm) !== null;
     const written: Completion<void> = (put) => {
       if (!put.ok || !isKnown) return done(put);
       const id = { name: vm, uuid: spec.uuid };
@@ -287,7 +289,7 @@ export class HostDomains {
     let isAllowed = false;
     const open = (opened: Completion<Guest>): void => {
       // The VM may have run elsewhere between the hook's question and the registration.
-      const spec = this.known.get(vm)?.spec;
+      const spec = this.domainKnowledge.get(vm)?.spec;
       if (spec === undefined || this.homeOf(vm, spec) !== self)
         return opened(failed(ranElsewhereError(vm)));
       const refusal = this.#dependencies.refusalOfWriter(vm, spec);
@@ -317,15 +319,15 @@ export class HostDomains {
     const ended: Completion<Guest> = (outcome) => {
       const isOff = !outcome.ok && outcome.error.code !== 'ERR_DWCP_OUTCOME_UNKNOWN';
       // libvirt may have said "off" just before a start that the hook has allowed since.
-      if (isOff && this.#starting.get(vm)?.wasAllowed) {
+      if (isOff && this.#startingDomains.get(vm)?.wasAllowed) {
         firstFailure ??= outcome;
-        this.#starting.set(vm, { wasAllowed: false });
+        this.#startingDomains.set(vm, { wasAllowed: false });
         return libvirt.attach(vm, sharedDisks, ended);
       }
-      this.#starting.delete(vm);
+      this.#startingDomains.delete(vm);
       done((isOff && firstFailure) || outcome);
     };
-    this.#starting.set(vm, { wasAllowed: false });
+    this.#startingDomains.set(vm, { wasAllowed: false });
     return ended;
   }
 

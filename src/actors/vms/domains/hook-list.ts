@@ -6,8 +6,8 @@ import type { DomainHook } from '../../../ports/domains.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 
 /** For how many calls of `follow` a UUID stays although the log has not shown it yet. */
-const GRACE_ROUNDS = 60;
-const PENDING_MAX = 4_096;
+const UNLOGGED_UUID_GRACE_ROUNDS = 60;
+const PENDING_ADOPTIONS_MAX = 4_096;
 
 interface PendingAdoption {
   /** Null for a UUID that the hook had when the agent started. */
@@ -15,45 +15,46 @@ interface PendingAdoption {
   roundsLeft: number;
 }
 
-export class HookList {
+export class GuardedUuidList {
   readonly #hook: DomainHook | undefined;
-  readonly #pending = new Map<string, PendingAdoption>();
-  #logged: readonly string[] = [];
-  #installed = '';
+  readonly #pendingAdoptions = new Map<string, PendingAdoption>();
+  #loggedUuids: readonly string[] = [];
+  #installedUuidsKey = '';
 
   constructor(hook: DomainHook | undefined) {
     this.#hook = hook;
     for (const uuid of hook?.guarded() ?? []) {
-      this.#pending.set(uuid, { adopter: null, roundsLeft: GRACE_ROUNDS });
+      this.#pendingAdoptions.set(uuid, { adopter: null, roundsLeft: UNLOGGED_UUID_GRACE_ROUNDS });
     }
   }
 
   adopterOf(uuid: string): string | null {
-    return this.#pending.get(uuid)?.adopter ?? null;
+    return this.#pendingAdoptions.get(uuid)?.adopter ?? null;
   }
 
   add(uuid: string, adopter: string, done: Completion<void>): void {
-    if (this.#pending.size >= PENDING_MAX) return done(failed(tooManyAdoptionsError()));
-    this.#pending.set(uuid, { adopter, roundsLeft: GRACE_ROUNDS });
+    if (this.#pendingAdoptions.size >= PENDING_ADOPTIONS_MAX)
+      return done(failed(tooManyAdoptionsError()));
+    this.#pendingAdoptions.set(uuid, { adopter, roundsLeft: UNLOGGED_UUID_GRACE_ROUNDS });
     this.#install(done);
   }
 
   /** Takes the UUIDs of a log that has caught up. It also repairs a hook that was removed. */
-  follow(logged: readonly string[], done: Completion<void>): void {
-    this.#logged = logged;
-    for (const uuid of logged) this.#pending.delete(uuid);
-    for (const [uuid, pending] of this.#pending) {
+  follow(loggedUuids: readonly string[], done: Completion<void>): void {
+    this.#loggedUuids = loggedUuids;
+    for (const uuid of loggedUuids) this.#pendingAdoptions.delete(uuid);
+    for (const [uuid, pending] of this.#pendingAdoptions) {
       pending.roundsLeft -= 1;
-      if (pending.roundsLeft <= 0) this.#pending.delete(uuid);
+      if (pending.roundsLeft <= 0) this.#pendingAdoptions.delete(uuid);
     }
     this.#install(done);
   }
 
   #install(done: Completion<void>): void {
-    const uuids = [...new Set([...this.#logged, ...this.#pending.keys()])].sort();
-    const isUnused = uuids.length === 0 && this.#installed === '';
+    const uuids = [...new Set([...this.#loggedUuids, ...this.#pendingAdoptions.keys()])].sort();
+    const isUnused = uuids.length === 0 && this.#installedUuidsKey === '';
     if (this.#hook === undefined || isUnused) return done(succeeded(undefined));
-    this.#installed = uuids.join();
+    this.#installedUuidsKey = uuids.join();
     this.#hook.guard(uuids, done);
   }
 }

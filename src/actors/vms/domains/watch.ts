@@ -3,12 +3,12 @@
  * because libvirt sends no event for a snapshot or a change of autostart.
  */
 import type { LocalLibvirt } from '../../../ports/domains.ts';
-import { Admit } from '../../../protocols/vms/domains/admit.ts';
-import { Reconcile } from '../../../protocols/vms/domains/reconcile.ts';
+import { AdmitDomainStart } from '../../../protocols/vms/domains/admit.ts';
+import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmCore } from '../../../protocols/vms/procedure.ts';
-import { nextBeatUs } from '../../../util/beat.ts';
+import { nextAlignedTickUs } from '../../../util/beat.ts';
 import type { Completion, Outcome } from '../../../util/errors.ts';
-import { runSlice, type Work } from '../../../util/slices.ts';
+import { type InterruptibleWork, runSlice } from '../../../util/slices.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { DomainDependencies, HostDomains } from './domains.ts';
 
@@ -27,50 +27,50 @@ type DomainWatchMessage =
       readonly type: 'reconciled';
       readonly vm: string;
       /** The state of the log for which a domain of another host needs no second look. */
-      readonly settles: string | null;
+      readonly foreignStateKey: string | null;
       readonly outcome: Outcome<void>;
     };
 
 type Context = ActorContext<DomainWatchMessage>;
 
-const POLL_INTERVAL_US = 1_000_000;
+const DOMAIN_POLL_INTERVAL_US = 1_000_000;
 /** Bounds the load on libvirtd. A host with more domains sees an edit a few seconds later. */
 const CONCURRENT_CHECKS_MAX = 8;
 /** So that a round of this host's domains does not wait for thousands of other hosts' domains. */
-const FOREIGN_PER_ROUND_MAX = 64;
+const FOREIGN_DOMAINS_PER_ROUND_MAX = 64;
 
-export function domainWatch(
+export function domainWatchActor(
   dependencies: WatchDependencies,
-): SpawnOptions<Watch, DomainWatchMessage> {
+): SpawnOptions<DomainWatcher, DomainWatchMessage> {
   return {
     name: 'domains',
     mailboxLimit: 16,
-    initialState: (context) => new Watch(dependencies, context),
+    initialState: (context) => new DomainWatcher(dependencies, context),
     behavior: (watch, message, context) => {
       watch.receive(message, context);
       return watch;
     },
-    onStop: (watch) => watch.stopServing(),
+    onStop: (watch) => watch.stopServingHook(),
   };
 }
 
-class Watch {
-  readonly stopServing: () => void;
+class DomainWatcher {
+  readonly stopServingHook: () => void;
   readonly #dependencies: WatchDependencies;
-  readonly #open = new Set<string>();
-  readonly #settled = new Map<string, string>();
+  readonly #reconcilingVms = new Set<string>();
+  readonly #reconciledKeyByVm = new Map<string, string>();
   /** The last problem of each domain, and of the hook under the empty name. */
   readonly #problems = new Map<string, { readonly message: string; readonly count: number }>();
-  #round: string[] = [];
+  #vmsLeftInRound: string[] = [];
   /** The other hosts' domains that are due, and wait for a later round. */
-  #backlog: string[] = [];
-  #reading: Work<void> | null = null;
+  #foreignBacklog: string[] = [];
+  #xmlParsingWork: InterruptibleWork<void> | null = null;
 
   constructor(dependencies: WatchDependencies, context: Context) {
     const { libvirt, knowledge, domains, run } = dependencies;
     this.#dependencies = dependencies;
-    this.stopServing = libvirt.hook.serve((question, done) => {
-      run(new Admit(question, knowledge), (verdict) => {
+    this.stopServingHook = libvirt.hook.serve((question, done) => {
+      run(new AdmitDomainStart(question, knowledge), (verdict) => {
         if (verdict.ok) domains.allowed(question.name);
         else
           dependencies.warn(
@@ -87,10 +87,10 @@ class Watch {
     if (message.type === 'look') return this.#poll(context);
     if (message.type === 'readAhead') return this.#readAhead(context);
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
-    this.#open.delete(message.vm);
+    this.#reconcilingVms.delete(message.vm);
     // An aborted migration leaves the log as it was, but may leave a definition here.
-    if (message.settles === null) this.#settled.delete(message.vm);
-    else if (message.outcome.ok) this.#settled.set(message.vm, message.settles);
+    if (message.foreignStateKey === null) this.#reconciledKeyByVm.delete(message.vm);
+    else if (message.outcome.ok) this.#reconciledKeyByVm.set(message.vm, message.foreignStateKey);
     this.#report(message.vm, message.outcome, context);
   }
 
@@ -99,52 +99,55 @@ class Watch {
     schedulePoll(context);
     context.effect(() => libvirt.reviewOrphans());
     if (ownership.hasCaughtUp?.() === false) return;
-    if (this.#reading === null) this.#readAhead(context);
+    if (this.#xmlParsingWork === null) this.#readAhead(context);
     if (!runSlice(context, domains.parseDefinitions()).done) return;
     const all = domains.all();
     const uuids = domains.uuids();
     const guarded = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
     context.effect(() => domains.hookList.follow(uuids, guarded));
-    if (this.#round.length === 0) this.#beginRound(all.map(([vm]) => vm));
-    if (this.#round.length === 0 || !libvirt.isPresent()) return;
-    for (const vm of this.#round.splice(0, CONCURRENT_CHECKS_MAX - this.#open.size)) {
-      const settles = this.#foreignState(vm);
+    if (this.#vmsLeftInRound.length === 0) this.#beginRound(all.map(([vm]) => vm));
+    if (this.#vmsLeftInRound.length === 0 || !libvirt.isPresent()) return;
+    for (const vm of this.#vmsLeftInRound.splice(
+      0,
+      CONCURRENT_CHECKS_MAX - this.#reconcilingVms.size,
+    )) {
+      const foreignStateKey = this.#foreignState(vm);
       const done = context.completion<void>((outcome) => {
-        return { type: 'reconciled', vm, settles, outcome };
+        return { type: 'reconciled', vm, foreignStateKey, outcome };
       });
-      this.#open.add(vm);
-      context.effect(() => run(new Reconcile(vm, knowledge), done));
+      this.#reconcilingVms.add(vm);
+      context.effect(() => run(new ReconcileDomain(vm, knowledge), done));
     }
   }
 
   #readAhead(context: Context): void {
-    this.#reading ??= this.#dependencies.domains.readAhead();
-    if (runSlice(context, this.#reading).done) this.#reading = null;
+    this.#xmlParsingWork ??= this.#dependencies.domains.readAhead();
+    if (runSlice(context, this.#xmlParsingWork).done) this.#xmlParsingWork = null;
     else context.setTimer('readAhead', context.nowUs(), { type: 'readAhead' });
   }
 
   #beginRound(vms: readonly string[]): void {
     const defined = new Set(['', ...vms]);
-    for (const table of [this.#settled, this.#problems]) {
+    for (const table of [this.#reconciledKeyByVm, this.#problems]) {
       for (const vm of table.keys()) if (!defined.has(vm)) table.delete(vm);
     }
     const foreign = new Set<string>();
     const due = vms.filter((vm) => {
       const state = this.#foreignState(vm);
-      if (this.#open.has(vm) || this.#settled.get(vm) === state) return false;
+      if (this.#reconcilingVms.has(vm) || this.#reconciledKeyByVm.get(vm) === state) return false;
       if (state !== null) foreign.add(vm);
       return true;
     });
-    const waiting = this.#backlog.filter((vm) => foreign.has(vm));
-    this.#backlog = [...new Set([...waiting, ...foreign])];
-    const batch = new Set(this.#backlog.splice(0, FOREIGN_PER_ROUND_MAX));
-    this.#round = due.filter((vm) => !foreign.has(vm) || batch.has(vm));
+    const waiting = this.#foreignBacklog.filter((vm) => foreign.has(vm));
+    this.#foreignBacklog = [...new Set([...waiting, ...foreign])];
+    const batch = new Set(this.#foreignBacklog.splice(0, FOREIGN_DOMAINS_PER_ROUND_MAX));
+    this.#vmsLeftInRound = due.filter((vm) => !foreign.has(vm) || batch.has(vm));
   }
 
   /** Null while this host has a part in the domain. */
   #foreignState(vm: string): string | null {
     const { ownership, domains, knowledge } = this.#dependencies;
-    const spec = domains.known.get(vm)?.spec;
+    const spec = domains.domainKnowledge.get(vm)?.spec;
     const home = spec && domains.homeOf(vm, spec);
     const entry = ownership.get(vm);
     const isHere = [home, entry?.owner].includes(knowledge.self) || knowledge.hasProcess(vm);
@@ -165,5 +168,7 @@ class Watch {
 }
 
 function schedulePoll(context: Context): void {
-  context.setTimer('look', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
+  context.setTimer('look', nextAlignedTickUs(context.nowUs(), DOMAIN_POLL_INTERVAL_US), {
+    type: 'look',
+  });
 }

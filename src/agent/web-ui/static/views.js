@@ -8,8 +8,8 @@ import { html, table } from '/page/table.js';
 
 const ENDED = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
 
-/** The same names as the command line prints: see `STEP_NAMES` in src/cli/migration-display.ts. */
-const STEP_NAMES = {
+/** The same names as the command line prints: see `PHASE_LABELS` in src/cli/migration-display.ts. */
+const PHASE_LABELS = {
   preflight: 'preparing',
   precopy: 'precopy',
   stopAndCopy: 'final copy',
@@ -46,7 +46,7 @@ function drawMoves(moves, { button }) {
   const phase = (move) => {
     if (move.hold?.isHolding) return 'holding';
     const kind = { completed: 'good', failed: 'bad', outcomeUnknown: 'bad' }[move.phase] ?? '';
-    return html`<span class=${kind}>${STEP_NAMES[move.phase]}</span>${move.phase === 'precopy' && move.round > 0 ? `, round ${move.round}` : ''}`;
+    return html`<span class=${kind}>${PHASE_LABELS[move.phase]}</span>${move.phase === 'precopy' && move.round > 0 ? `, round ${move.round}` : ''}`;
   };
   const bar = ({ share }) =>
     html`<progress max="1" value=${share} aria-label="memory copied"></progress>`;

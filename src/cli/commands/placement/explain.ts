@@ -20,15 +20,25 @@ export function addExplainCommand(program: Command): void {
       rules: (await client.rules()).get(vm) ?? null,
     }));
     const fitsNowhere = hosts.every(({ refusals }) => refusals.length > 0);
-    const names = fitsNowhere
+    const conflictingRules = fitsNowhere
       ? smallestConflictingRuleSet(hosts.flatMap(({ refusals }) => refusals))
       : [];
-    const last = fitsNowhere ? `\nevery host is ruled out by ${names.join(' and ')}` : '';
-    printResult(options, { vm, rules, hosts, conflict: names }, describe(vm, rules, hosts) + last);
+    const conflictLine = fitsNowhere
+      ? `\nevery host is ruled out by ${conflictingRules.join(' and ')}`
+      : '';
+    printResult(
+      options,
+      { vm, rules, hosts, conflict: conflictingRules },
+      describeVerdicts(vm, rules, hosts) + conflictLine,
+    );
   });
 }
 
-function describe(vm: string, rules: VmRules | null, hosts: readonly HostVerdict[]): string {
+function describeVerdicts(
+  vm: string,
+  rules: VmRules | null,
+  hosts: readonly HostVerdict[],
+): string {
   const rows = hosts.map(({ host, isThere, refusals, loadShare, cost }) => [
     host,
     isThere ? 'runs there' : refusals.length === 0 ? 'yes' : 'no',

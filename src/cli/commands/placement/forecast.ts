@@ -24,21 +24,23 @@ export function addForecastCommand(program: Command): void {
         );
       }
       const header = ['PEER', 'NEXT 30 S', '80 % INTERVAL', '90 % INTERVAL', 'BY', 'SAMPLES'];
-      printResult(options, forecasts, formatTable(header, forecasts.map(row)));
+      printResult(options, forecasts, formatTable(header, forecasts.map(forecastRow)));
     },
   );
 }
 
-function row({ peer, forecast, samples }: PeerForecast): readonly string[] {
-  const interval = (bounds: { readonly low: number; readonly high: number } | null): string =>
+function forecastRow({ peer, forecast, samples }: PeerForecast): readonly string[] {
+  const formatInterval = (
+    bounds: { readonly low: number; readonly high: number } | null,
+  ): string =>
     bounds === null ? 'unknown' : `${formatRate(bounds.low)} to ${formatRate(bounds.high)}`;
   if (forecast === null) return [peer, 'unknown', 'unknown', 'unknown', '-', String(samples)];
   const { bytesPerSec, within80, within90, by } = forecast;
   return [
     peer,
     formatRate(bytesPerSec),
-    interval(within80),
-    interval(within90),
+    formatInterval(within80),
+    formatInterval(within90),
     by,
     String(samples),
   ];

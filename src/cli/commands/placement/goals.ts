@@ -2,13 +2,13 @@
 import type { Command } from 'commander';
 import type { DiskPolicy } from '../../../ports/guest-description.ts';
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
-import { CHECK_RULE } from '../../../protocols/placement/host-rules.ts';
+import { DRY_RUN_RULE_NAME } from '../../../protocols/placement/host-rules.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { parseBytes } from '../../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
-import { cutoverTime, msUntil } from '../../deadline.ts';
+import { msUntil, parseCutoverTime } from '../../deadline.ts';
 import { diskPolicyOption } from '../../disk-options.ts';
-import { runAndFollow } from '../../follow-plan.ts';
+import { runAndFollowPlan } from '../../follow-plan.ts';
 import { addCommand, printResult } from '../../output.ts';
 import { describePlan, lateMigrations } from '../../plan-display.ts';
 
@@ -36,7 +36,7 @@ export function addGoalCommands(program: Command): void {
     .option('--hold', 'copy the VMs and return; the copies are kept current until "dwcp cutover"')
     .option('--cutover-at <time>', 'hold until then; waits unless --hold is given');
   evacuate.action((subject: string, options: GoalOptions) =>
-    showAndRun({ type: 'evacuate', subject }, options),
+    showAndRunPlan({ type: 'evacuate', subject }, options),
   );
   const place = addGoalCommand(
     program,
@@ -45,7 +45,7 @@ export function addGoalCommands(program: Command): void {
     'dwcp place vm1 --dry-run --config agent.yaml',
   );
   place.action((subject: string, options: GoalOptions) =>
-    showAndRun({ type: 'place', subject }, options),
+    showAndRunPlan({ type: 'place', subject }, options),
   );
   const rebalance = addGoalCommand(
     program,
@@ -54,7 +54,7 @@ export function addGoalCommands(program: Command): void {
     'dwcp rebalance --dry-run --config agent.yaml',
   );
   rebalance.action((options: GoalOptions) =>
-    showAndRun({ type: 'rebalance', subject: '' }, options),
+    showAndRunPlan({ type: 'rebalance', subject: '' }, options),
   );
 }
 
@@ -73,39 +73,41 @@ export function addGoalCommand(
   return addConnectionOptions(command);
 }
 
-export function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
+export function showAndRunPlan(baseGoal: PlanGoal, options: GoalOptions): Promise<void> {
   const { by, assumeRate, useReserve, hold, cutoverAt, disks } = options;
   const now = new Date();
   const goal: PlanGoal = {
-    ...aim,
+    ...baseGoal,
     withinMs: by === undefined ? undefined : msUntil(by, now),
     assumedBytesPerSec: assumeRate === undefined ? undefined : parseBytes(assumeRate),
     usesReserve: useReserve,
     hold,
     disks: disks === 'shared' ? undefined : disks,
-    cutoverAt: cutoverAt === undefined ? undefined : cutoverTime(cutoverAt, now),
+    cutoverAt: cutoverAt === undefined ? undefined : parseCutoverTime(cutoverAt, now),
   };
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
-    if (plan.goal.disks !== goal.disks) throw copiesNoDisks();
+    if (plan.goal.disks !== goal.disks) throw diskCopyUnsupportedError();
     printResult(options, { plan }, describePlan(plan, now));
     checkPlanMeetsDeadline(plan);
-    if (options.dryRun === true) refuseImpossible(plan);
-    else await runAndFollow(client, options, plan.id);
+    if (options.dryRun === true) throwIfVmsRefused(plan);
+    else await runAndFollowPlan(client, options, plan.id);
   });
 }
 
-function copiesNoDisks(): DwcpError {
+function diskCopyUnsupportedError(): DwcpError {
   return new DwcpError('ERR_DWCP_FEATURE', "this agent's plans cannot copy disks", {
     hint: 'Upgrade dwcp on this host, or migrate each VM with: dwcp migrate VM --disks auto',
   });
 }
 
 /** A dry run fails, as `migrate --check` does, if a VM stays because its migration was refused. */
-function refuseImpossible({ id, goal, stays }: Plan): void {
+function throwIfVmsRefused({ id, goal, stays }: Plan): void {
   // A rebalance is free to choose other VMs.
   if (goal.type === 'rebalance') return;
-  const refused = stays.filter(({ refusals }) => refusals.some(({ name }) => name === CHECK_RULE));
+  const refused = stays.filter(({ refusals }) =>
+    refusals.some(({ name }) => name === DRY_RUN_RULE_NAME),
+  );
   if (refused.length === 0) return;
   const what = `these VMs cannot migrate: ${refused.map(({ vm }) => vm).join(', ')}`;
   throw new DwcpError('ERR_DWCP_PLACEMENT', what, {

@@ -5,9 +5,9 @@ import type { AdminClient } from '../../../agent/admin-client.ts';
 import type { GroupMember } from '../../../api.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { addConnectionOptions, withAgent } from '../../agent-connection.ts';
-import type { PrepareOptions } from '../../host-shutdown.ts';
+import type { PrepareShutdownOptions } from '../../host-shutdown.ts';
 import { addCommand, printResult } from '../../output.ts';
-import { addGoalCommand, type GoalOptions, showAndRun } from './goals.ts';
+import { addGoalCommand, type GoalOptions, showAndRunPlan } from './goals.ts';
 
 interface RestoreOptions extends GoalOptions {
   readonly return: boolean;
@@ -26,10 +26,10 @@ export function addMaintenanceCommands(parent: Command): void {
       if (!options.dryRun) await client.setDrained(host, true);
       // An empty host needs no plan, and may be off already.
       if (options.dryRun || (await vmsOf(client, host)).length > 0) {
-        await showAndRun({ type: 'evacuate', subject: host }, options);
+        await showAndRunPlan({ type: 'evacuate', subject: host }, options);
       }
       if (options.dryRun) return;
-      await requireEmpty(client, host);
+      await requireNoVmsLeft(client, host);
       const text = `${host} is drained and has no VMs; afterwards run: dwcp host restore ${host}`;
       printResult(options, { host, isDrained: true }, text);
     }),
@@ -50,7 +50,7 @@ export function addMaintenanceCommands(parent: Command): void {
       return printResult(options, { host, isDrained: true, isWitness: true }, text);
     }
     if (!options.dryRun) await withAgent(options, (client) => client.setDrained(host, false));
-    if (options.return) await showAndRun({ type: 'restore', subject: host }, options);
+    if (options.return) await showAndRunPlan({ type: 'restore', subject: host }, options);
     if (!options.dryRun)
       printResult(options, { host, isDrained: false }, `${host} takes VMs again`);
   });
@@ -62,7 +62,7 @@ export function addMaintenanceCommands(parent: Command): void {
   )
     .option('--power-off', 'the host will stay off, so failover need not wait for its return')
     .option('--from-systemd', 'act only if systemd is shutting the host down');
-  addConnectionOptions(prepare).action(async (options: PrepareOptions) => {
+  addConnectionOptions(prepare).action(async (options: PrepareShutdownOptions) => {
     const { prepareShutdown } = await import('../../host-shutdown.ts');
     await prepareShutdown(options);
   });
@@ -77,7 +77,7 @@ async function vmsOf(client: AdminClient, host: string): Promise<readonly string
 }
 
 /** A plan moves only running VMs, and a start or migration may have been under way. */
-async function requireEmpty(client: AdminClient, host: string): Promise<void> {
+async function requireNoVmsLeft(client: AdminClient, host: string): Promise<void> {
   // Draining again waits until this agent has applied the plan's last migration.
   await client.setDrained(host, true);
   const remainingVms = await vmsOf(client, host);

@@ -6,8 +6,8 @@ import type { Command } from 'commander';
 import type { GroupMove, Plan } from '../../../ports/placement.ts';
 import { isHoldPlan } from '../../../protocols/placement/plans/plan-holds.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
-import { formatSpan } from '../../deadline.ts';
-import { runAndFollow } from '../../follow-plan.ts';
+import { formatDuration } from '../../deadline.ts';
+import { runAndFollowPlan } from '../../follow-plan.ts';
 import { addCommand, formatTable, printResult } from '../../output.ts';
 import { describeGoal, describeHeldPlan } from '../../plan-display.ts';
 
@@ -22,38 +22,44 @@ export function addPlanCommands(program: Command): void {
 }
 
 export function addMovesCommand(program: Command): void {
-  const about = 'list recent migrations of the whole cluster, and who started them';
-  const command = addCommand(program, 'moves', about, 'dwcp moves --config agent.yaml');
+  const description = 'list recent migrations of the whole cluster, and who started them';
+  const command = addCommand(program, 'moves', description, 'dwcp moves --config agent.yaml');
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const { moves: migrations, silent } = await withAgent(options, (client) => client.moves());
     const header = ['VM', 'HOSTS', 'STATE', 'REQUESTED', 'BY', 'PLAN', 'MIGRATION'];
-    const missing = silent.map(
+    const unreachableLines = silent.map(
       (host) => `${host} is unreachable, so its migrations are not listed`,
     );
-    const text = [formatTable(header, migrations.map(migrationRow)), ...missing].join('\n');
+    const text = [formatTable(header, migrations.map(migrationRow)), ...unreachableLines].join(
+      '\n',
+    );
     printResult(options, { moves: migrations, silent }, text);
   });
 }
 
 function migrationRow(migration: GroupMove): readonly string[] {
   const { vm, from, to, state, ageMs, operator, planId, migrationId } = migration;
-  const ageText = migrationId && `${formatSpan(ageMs)} ago`;
+  const ageText = migrationId && `${formatDuration(ageMs)} ago`;
   const cells = [vm, `${from} -> ${to}`, state, ageText, operator, planId, migrationId];
   return cells.map((cell) => cell ?? '-');
 }
 
 function addListCommand(parent: Command): void {
-  const about = 'list the running and finished plans of this host';
-  const command = addCommand(parent, 'list', about, 'dwcp plan list --config agent.yaml');
+  const description = 'list the running and finished plans of this host';
+  const command = addCommand(parent, 'list', description, 'dwcp plan list --config agent.yaml');
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const plans = await withAgent(options, (client) => client.plans());
     const header = ['ID', 'GOAL', 'STATE', 'MIGRATED', 'OPERATOR'];
     const heldPlanLines = plans.filter(({ isHolding }) => isHolding).map(describeHeldPlan);
-    printResult(options, plans, [formatTable(header, plans.map(row)), ...heldPlanLines].join('\n'));
+    printResult(
+      options,
+      plans,
+      [formatTable(header, plans.map(planRow)), ...heldPlanLines].join('\n'),
+    );
   });
 }
 
-function row({ id, goal, state, moves: migrations, operator }: Plan): readonly string[] {
+function planRow({ id, goal, state, moves: migrations, operator }: Plan): readonly string[] {
   const migratedCount = migrations.filter((migration) => migration.state === 'moved').length;
   return [
     id,
@@ -65,25 +71,35 @@ function row({ id, goal, state, moves: migrations, operator }: Plan): readonly s
 }
 
 function addRunCommand(parent: Command): void {
-  const about = 'run a plan that --dry-run showed';
-  const command = addCommand(parent, 'run <id>', about, 'dwcp plan run 7f3a --config agent.yaml');
+  const description = 'run a plan that --dry-run showed';
+  const command = addCommand(
+    parent,
+    'run <id>',
+    description,
+    'dwcp plan run 7f3a --config agent.yaml',
+  );
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
-    await withAgent(options, (client) => runAndFollow(client, options, id));
+    await withAgent(options, (client) => runAndFollowPlan(client, options, id));
   });
 }
 
 function addStopCommand(parent: Command): void {
-  const about =
+  const description =
     'start no more migrations of a plan; running ones continue, and held ones are cancelled';
-  const command = addCommand(parent, 'stop <id>', about, 'dwcp plan stop 7f3a --config agent.yaml');
+  const command = addCommand(
+    parent,
+    'stop <id>',
+    description,
+    'dwcp plan stop 7f3a --config agent.yaml',
+  );
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     const plan = await withAgent(options, (client) => client.stopPlan(id));
     const runningCount = plan.moves.filter(({ state }) => state === 'moving').length;
-    const fate =
+    const outcomeText =
       isHoldPlan(plan) && !plan.isCutOver
         ? 'held migrations are cancelled'
         : 'running migrations continue';
-    const text = `plan ${id} is stopped; ${runningCount} ${fate}`;
+    const text = `plan ${id} is stopped; ${runningCount} ${outcomeText}`;
     printResult(options, plan, text);
   });
 }

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { NO_RULES } from '../../../ports/placement.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
 import { addCommand, printResult } from '../../output.ts';
-import { changedRules, describeRules, type RuleOptions } from '../../vm-rules.ts';
+import { applyRuleOptions, describeRules, type RuleOptions } from '../../vm-rules.ts';
 
 export function addSetCommand(vm: Command): void {
   const command = addCommand(
@@ -40,10 +40,11 @@ export function addSetCommand(vm: Command): void {
   addConnectionOptions(command).action(
     async (name: string, options: ConnectionOptions & RuleOptions) => {
       const rules = await withAgent(options, async (client) => {
-        const before = (await client.rules()).get(name) ?? NO_RULES;
-        const now = changedRules(before, options);
-        if (JSON.stringify(now) !== JSON.stringify(before)) await client.setRules(name, now);
-        return now;
+        const oldRules = (await client.rules()).get(name) ?? NO_RULES;
+        const newRules = applyRuleOptions(oldRules, options);
+        if (JSON.stringify(newRules) !== JSON.stringify(oldRules))
+          await client.setRules(name, newRules);
+        return newRules;
       });
       printResult(options, { vm: name, rules }, `${name}: ${describeRules(rules)}`);
     },

@@ -1,12 +1,16 @@
 /** `dwcp init`, `dwcp join` and `dwcp token`: from installed hosts to a cluster, without editing a file. */
 import type { Command } from 'commander';
-import { CONFIG_DEFAULTS } from '../../../agent/config-file.ts';
+import { CONFIG_DEFAULT_HELP } from '../../../agent/config-file.ts';
 import { addCommand } from '../../output.ts';
 import type { SetupOptions } from '../../setup/host-files.ts';
 import type { InitOptions } from '../../setup/init.ts';
 import type { TokenOptions } from '../../setup/tokens.ts';
 
-const HOURS = ['--hours <hours>', 'hours until a token expires, 1 to 720', '24'] as const;
+const TOKEN_HOURS_OPTION = [
+  '--hours <hours>',
+  'hours until a token expires, 1 to 720',
+  '24',
+] as const;
 
 export function addSetupCommands(program: Command): void {
   const init = addCommand(
@@ -21,9 +25,9 @@ export function addSetupCommands(program: Command): void {
       '--new-cluster',
       'bootstrap again after the data directory was lost; all other hosts must be off',
     )
-    .option(...HOURS);
+    .option(...TOKEN_HOURS_OPTION);
   addSetupOptions(init).action(async (hosts: readonly string[], options: InitOptions) =>
-    (await import('../../setup/init.ts')).init(hosts, options),
+    (await import('../../setup/init.ts')).initCluster(hosts, options),
   );
   const join = addCommand(
     program,
@@ -32,7 +36,7 @@ export function addSetupCommands(program: Command): void {
     'dwcp join dwcp1-...',
   );
   addSetupOptions(join).action(async (token: string, options: SetupOptions) =>
-    (await import('../../setup/join.ts')).join(token, options),
+    (await import('../../setup/join.ts')).joinWithToken(token, options),
   );
   addCommand(
     program,
@@ -42,8 +46,8 @@ export function addSetupCommands(program: Command): void {
   )
     .option('--replace', 'first remove the member of that name, which was reinstalled or lost')
     .option('--host-is-fenced', 'with --replace: confirm that the old host runs no VM any more')
-    .option(...HOURS)
-    .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULTS})`)
+    .option(...TOKEN_HOURS_OPTION)
+    .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULT_HELP})`)
     .action(async (hosts: readonly string[], options: TokenOptions) =>
       (await import('../../setup/tokens.ts')).printTokens(options, hosts),
     );
@@ -61,5 +65,5 @@ function addSetupOptions(command: Command): Command {
       "let domains from other hosts use this directory or device, besides libvirt's storage pools; repeatable",
       (path, earlierPaths: readonly string[] = []) => [...earlierPaths, path],
     )
-    .option('--config <file>', `the configuration to write (${CONFIG_DEFAULTS})`);
+    .option('--config <file>', `the configuration to write (${CONFIG_DEFAULT_HELP})`);
 }

@@ -13,8 +13,8 @@ import type { Replay } from '../../../../sim/replay.ts';
 import { currentCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { addCommand, type JsonOption, printResult } from '../../output.ts';
-import { parseCount, parseShard } from '../../sim/seeds.ts';
-import { loadTools } from '../../sim/tools.ts';
+import { parseCount, selectShard } from '../../sim/seeds.ts';
+import { loadSimTools } from '../../sim/tools.ts';
 
 interface MuseumOptions extends JsonOption {
   readonly only?: string;
@@ -48,24 +48,26 @@ export function addMuseumCommand(sim: Command): void {
     .option('--shrink-ms <n>', 'time limit for shrinking one run (default: 60000)')
     .option('--out <dir>', 'directory for replay files')
     .action(async (options: MuseumOptions) => {
-      const { bugs, mistakes, testOnlyMistakes, runMuseum } = await loadTools();
-      const named = choose(options.mistakes ? mistakes : bugs, options.only);
-      const wanted = named.filter(({ id }) => !(options.skipTestOnly && testOnlyMistakes.has(id)));
-      if (wanted.length === 0) {
+      const { bugs, mistakes, testOnlyMistakes, runMuseum } = await loadSimTools();
+      const namedBugs = selectBugs(options.mistakes ? mistakes : bugs, options.only);
+      const searchableBugs = namedBugs.filter(
+        ({ id }) => !(options.skipTestOnly && testOnlyMistakes.has(id)),
+      );
+      if (searchableBugs.length === 0) {
         throw new DwcpError('ERR_DWCP_USAGE', '--skip-test-only leaves no bug to search for', {
           hint: 'Run their tests instead: node scripts/planted.mjs --mistakes',
         });
       }
-      const chosen = parseShard(options.shard, wanted);
+      const shardBugs = selectShard(options.shard, searchableBugs);
       const seedsMax = parseCount(options.maxSeeds, 2_000, '--max-seeds');
-      const bar = showBar(chosen.length, options);
+      const bar = startProgressBar(shardBugs.length, options);
       const { out } = options;
-      let done = 0;
+      let finishedCount = 0;
       const summary = await runMuseum({
-        bugs: chosen,
+        bugs: shardBugs,
         seedsMax,
         commit: currentCommit(),
-        ranges: rangesOf(options),
+        ranges: parseSeedRanges(options),
         workers: parseCount(options.workers, availableParallelism(), '--workers'),
         budgetMs:
           options.bugSeconds === undefined
@@ -73,39 +75,39 @@ export function addMuseumCommand(sim: Command): void {
             : parseCount(options.bugSeconds, 60, '--bug-seconds') * 1_000,
         shrinkMs:
           options.shrink === true ? parseCount(options.shrinkMs, 60_000, '--shrink-ms') : null,
-        onSeed: ({ id }, seeds) => bar?.update(done, { id, seeds }),
+        onSeed: ({ id }, seeds) => bar?.update(finishedCount, { id, seeds }),
         onFind: out === undefined ? null : (_, replay) => saveReplay(out, replay),
         onBug: (report) => {
-          done += 1;
-          bar?.update(done, { id: report.id, seeds: 0 });
-          const text = options.json ? JSON.stringify(report) : describe(report);
+          finishedCount += 1;
+          bar?.update(finishedCount, { id: report.id, seeds: 0 });
+          const text = options.json ? JSON.stringify(report) : describeBugReport(report);
           process.stdout.write(`${text}\n`);
         },
       });
       bar?.stop();
       const { missed, seedsToFind, shrink, wallMs } = summary;
-      const bugCountText = `${chosen.length - missed.length} of ${chosen.length} bugs found`;
-      const smaller =
+      const bugCountText = `${shardBugs.length - missed.length} of ${shardBugs.length} bugs found`;
+      const shrinkLines =
         shrink === null
           ? []
           : [
-              `shrunk to ${percent(shrink.ratioMedian)} of the faults, in at most ${shrink.msMax} ms`,
+              `shrunk to ${formatPercent(shrink.ratioMedian)} of the faults, in at most ${shrink.msMax} ms`,
             ];
       const lines = [
         ...missed.map((id) => `MISSED ${id}`),
         `${bugCountText}, median of medians ${seedsToFind ?? 'none'} seeds, ${wallMs} ms`,
       ];
-      printResult(options, summary, [...lines, ...smaller].join('\n'));
+      printResult(options, summary, [...lines, ...shrinkLines].join('\n'));
       if (!summary.ok) process.exitCode = 1;
     });
 }
 
-function rangesOf({ range, ranges }: MuseumOptions): readonly number[] {
+function parseSeedRanges({ range, ranges }: MuseumOptions): readonly number[] {
   if (range !== undefined) return [parseCount(range, 1, '--range') - 1];
   return [...new Array(parseCount(ranges, 5, '--ranges')).keys()];
 }
 
-function choose(bugs: readonly Bug[], only: string | undefined): readonly Bug[] {
+function selectBugs(bugs: readonly Bug[], only: string | undefined): readonly Bug[] {
   if (only === undefined) return bugs;
   return only.split(',').map((id) => {
     const bug = bugs.find((each) => each.id === id);
@@ -120,7 +122,7 @@ function choose(bugs: readonly Bug[], only: string | undefined): readonly Bug[] 
   });
 }
 
-function showBar(count: number, { json }: JsonOption): SingleBar | null {
+function startProgressBar(count: number, { json }: JsonOption): SingleBar | null {
   if (!process.stderr.isTTY || json === true) return null;
   const format = '{bar} {value}/{total} bugs | {id}: {seeds} seeds';
   const bar = new SingleBar({ format, stream: process.stderr, hideCursor: true, barsize: 24 });
@@ -128,13 +130,13 @@ function showBar(count: number, { json }: JsonOption): SingleBar | null {
   return bar;
 }
 
-function describe(report: BugReport): string {
+function describeBugReport(report: BugReport): string {
   const { id, story, source, seeds, tried, seedsToFind, caughtBy, cleanFails, scenario } = report;
   const caught = Object.entries(caughtBy).map(([checker, count]) => `${checker} ${count}`);
-  const numbers = seeds.map((each, at) => each ?? `missed in ${tried[at]}`).join(', ');
+  const seedCountsText = seeds.map((each, at) => each ?? `missed in ${tried[at]}`).join(', ');
   const median = seedsToFind === null ? 'MISSED' : `${seedsToFind} seeds`;
   return [
-    `${id}: ${median} (${numbers}) at depth ${scenario}, by ${caught.join(', ') || 'nobody'}`,
+    `${id}: ${median} (${seedCountsText}) at depth ${scenario}, by ${caught.join(', ') || 'nobody'}`,
     `  ${story}`,
     `  ${source}`,
     ...(cleanFails.length === 0 ? [] : [`  clean code fails too: seeds ${cleanFails.join(', ')}`]),
@@ -147,6 +149,6 @@ function saveReplay(directory: string, replay: Replay): void {
   writeFileSync(file, `${JSON.stringify(replay)}\n`);
 }
 
-function percent(ratio: number): string {
+function formatPercent(ratio: number): string {
   return `${Math.round(ratio * 100)} %`;
 }

@@ -6,8 +6,8 @@ import { availableParallelism } from 'node:os';
 import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
 import { addCommand, type JsonOption, printResult } from '../../output.ts';
-import { parseCount, parseShard } from '../../sim/seeds.ts';
-import { loadTools } from '../../sim/tools.ts';
+import { parseCount, selectShard } from '../../sim/seeds.ts';
+import { loadSimTools } from '../../sim/tools.ts';
 
 interface TwinsCommandOptions extends JsonOption {
   readonly workers?: string;
@@ -20,9 +20,9 @@ export function addTwinsCommand(sim: Command): void {
     .option('--workers <n>', 'threads (default: one per core)')
     .option('--shard <i/n>', 'only the i-th of n parts of the cases')
     .action(async (options: TwinsCommandOptions) => {
-      const { runTwins, TWINS_PARTS } = await loadTools();
+      const { runTwins, TWINS_PARTS } = await loadSimTools();
       const all = Array.from({ length: TWINS_PARTS }, (_, part) => part);
-      const parts = parseShard(options.shard, all);
+      const parts = selectShard(options.shard, all);
       const bar = process.stderr.isTTY && options.json !== true ? new SingleBar({}) : null;
       bar?.start((parts.length / TWINS_PARTS) * 100, 0);
       const summary = await runTwins({

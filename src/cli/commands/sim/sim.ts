@@ -19,8 +19,8 @@ import { readText, writeText } from '../../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../../output.ts';
 import { describeCoverage } from '../../sim/coverage.ts';
 import { openReplay } from '../../sim/replay-file.ts';
-import { parseCount, parseSeeds, parseShard } from '../../sim/seeds.ts';
-import { loadTools } from '../../sim/tools.ts';
+import { parseCount, parseSeeds, selectShard } from '../../sim/seeds.ts';
+import { loadSimTools } from '../../sim/tools.ts';
 import { addViewCommand } from '../../sim/view.ts';
 import { addMuseumCommand } from './sim-museum.ts';
 import { addTwinsCommand } from './sim-twins.ts';
@@ -43,7 +43,7 @@ export function addSimCommands(program: Command): void {
 function addListCommand(sim: Command): void {
   const example = 'dwcp sim list --json';
   addCommand(sim, 'list', 'list the scenarios', example).action(async (options: JsonOption) => {
-    const { loadScenarios } = await loadTools();
+    const { loadScenarios } = await loadSimTools();
     const list = (await loadScenarios()).map(({ name, describe, depth, hosts, faults }) => {
       const what = { describe: describe ?? '', depth: depth ?? '' };
       return { name, ...what, hosts, faults: faults ?? [] };
@@ -78,13 +78,13 @@ function addRunCommand(sim: Command): void {
     .option('--operations <n>', 'total client operations (default: per scenario, else 1000)')
     .option('--out <dir>', 'directory for replay files of failing seeds', '.')
     .action(async (name: string, options: RunOptions) => {
-      const { runCampaign } = await loadTools();
-      const seeds = seedsOf(options);
-      const bar = showBar(seeds.length, options);
+      const { runCampaign } = await loadSimTools();
+      const seeds = selectedSeeds(options);
+      const bar = startProgressBar(seeds.length, options);
       const summary = await runCampaign({
         scenario: name,
         seeds,
-        simulate: sizeOf(options),
+        simulate: parseSimulationSize(options),
         commit: currentCommit(),
         checkDeterminism: options.checkDeterminism === true,
         workers: parseCount(options.workers, availableParallelism(), '--workers'),
@@ -99,9 +99,9 @@ function addRunCommand(sim: Command): void {
       });
       bar?.stop();
       const missed = summary.missed.map((label) => `never seen: ${label}`);
-      const counted = `${summary.seeds - summary.failed.length} of ${summary.seeds} seeds ok`;
+      const seedCountText = `${summary.seeds - summary.failed.length} of ${summary.seeds} seeds ok`;
       const events = `${summary.events} events, ${summary.simulatedMs} simulated ms`;
-      const total = `${counted}, ${events}, ${summary.wallMs} ms`;
+      const total = `${seedCountText}, ${events}, ${summary.wallMs} ms`;
       const text = [...describeCoverage(summary), ...missed, total].join('\n');
       printResult(options, summary, text);
       if (!summary.ok) process.exitCode = 1;
@@ -132,9 +132,9 @@ function addReplayCommand(sim: Command): void {
         sameTrace,
         fit: result.fit,
       };
-      const same = sameTrace ? 'the same events' : 'other events';
+      const traceText = sameTrace ? 'the same events' : 'other events';
       const outcome = reproduced ? 'the same outcome' : 'another outcome';
-      const summary = [describeSeed({ ...document, replay: null }), `${same}, ${outcome}`];
+      const summary = [describeSeed({ ...document, replay: null }), `${traceText}, ${outcome}`];
       printResult(
         options,
         document,
@@ -175,24 +175,24 @@ function addShrinkCommand(sim: Command): void {
         );
       }
       const { scenario: name, bug } = replay;
-      const planted = bug === undefined ? {} : { bug };
-      const origin = { scenario: name, commit: currentCommit(), ...planted };
+      const bugField = bug === undefined ? {} : { bug };
+      const origin = { scenario: name, commit: currentCommit(), ...bugField };
       const run = { ...shrunk, seed: replay.seed };
-      const small = await inOwnTask(() => recordReplay(scenario, run, origin));
+      const shrunkReplay = await inOwnTask(() => recordReplay(scenario, run, origin));
       const out = options.out ?? `${file.replace(/\.json$/, '')}.small.json`;
-      writeText(out, `${JSON.stringify(small)}\n`);
+      writeText(out, `${JSON.stringify(shrunkReplay)}\n`);
       const { runs, faultsBefore, faultsAfter, result, configuration } = shrunk;
       const { violation, events } = result;
       const counts = { runs, faultsBefore, faultsAfter, events };
       const { plan, workload } = configuration;
       const document = { scenario: replay.scenario, seed: replay.seed, ...counts, violation };
       const faults = plan.faults.map((fault) => `  ${JSON.stringify(fault)}`);
-      const described = [
+      const summaryText = [
         `${faultsBefore} faults became ${faultsAfter}, in ${runs} runs: ${violation?.message}`,
         ...faults,
         `npx dwcp sim replay ${out}`,
       ].join('\n');
-      printResult(options, { ...document, plan, workload, replay: out }, described);
+      printResult(options, { ...document, plan, workload, replay: out }, summaryText);
     });
 }
 
@@ -202,7 +202,7 @@ function addCheckCommand(sim: Command): void {
   addCommand(sim, 'check <checker> <file>', what, example)
     .option('--max-ms <n>', 'time limit (default: 10000)')
     .action(async (checker: string, file: string, options: JsonOption & { maxMs?: string }) => {
-      const { checkHistory } = await loadTools();
+      const { checkHistory } = await loadSimTools();
       const maxMs = parseCount(options.maxMs, 10_000, '--max-ms');
       const verdict = checkHistory(checker, readText(file), { file, maxMs });
       const counterexampleText =
@@ -224,16 +224,16 @@ function describeReplayMismatch(fit: ReplayFit | null): readonly string[] {
   ];
 }
 
-function seedsOf({ seed, seeds, shard }: RunOptions): readonly number[] {
+function selectedSeeds({ seed, seeds, shard }: RunOptions): readonly number[] {
   if ((seed === undefined) === (seeds === undefined)) {
     throw new DwcpError('ERR_DWCP_USAGE', 'sim run needs either --seed or --seeds, but not both', {
       hint: 'For example --seed 7, or --seeds 1..200.',
     });
   }
-  return parseShard(shard, parseSeeds(seed ?? seeds ?? ''));
+  return selectShard(shard, parseSeeds(seed ?? seeds ?? ''));
 }
 
-function sizeOf({ chaosMs, operations }: RunOptions): Omit<SimulateOptions, 'seed'> {
+function parseSimulationSize({ chaosMs, operations }: RunOptions): Omit<SimulateOptions, 'seed'> {
   const ms = parseCount(chaosMs, 0, '--chaos-ms');
   const count = parseCount(operations, 0, '--operations');
   return {
@@ -242,7 +242,7 @@ function sizeOf({ chaosMs, operations }: RunOptions): Omit<SimulateOptions, 'see
   };
 }
 
-function showBar(seeds: number, { json }: JsonOption): SingleBar | null {
+function startProgressBar(seeds: number, { json }: JsonOption): SingleBar | null {
   if (!process.stderr.isTTY || json === true || seeds === 1) return null;
   const format = '{bar} {percentage}% | {value}/{total} seeds | {eta_formatted} to go';
   const bar = new SingleBar({ format, stream: process.stderr, hideCursor: true, barsize: 24 });
@@ -254,17 +254,17 @@ function describeSeed(report: SeedReport): string {
   const { seed, ok, events, simulatedMs, wallMs, violation, difference, traceHash } = report;
   const head = `seed ${seed}: ${ok ? 'ok' : 'FAILED'}, ${events} events, ${simulatedMs} simulated ms`;
   const violationLines = violation === null ? [] : [`  ${violation.checker}: ${violation.message}`];
-  const differs =
+  const differenceLines =
     difference === null ? [] : [`  two runs differ at event ${JSON.stringify(difference)}`];
-  const again =
+  const replayCommands =
     report.replay === null
       ? []
       : [`  npx dwcp sim replay ${report.replay}`, `  npx dwcp sim shrink ${report.replay}`];
   return [
     `${head} in ${wallMs} ms, trace ${traceHash}`,
     ...violationLines,
-    ...differs,
-    ...again,
+    ...differenceLines,
+    ...replayCommands,
   ].join('\n');
 }
 

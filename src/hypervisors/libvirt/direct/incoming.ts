@@ -7,13 +7,13 @@ import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import {
-  type ArrivalFacts,
-  type ArrivalRam,
+  type ArrivalRamChoice,
+  type ArrivalRamFacts,
   chooseArrivalRam,
   describeArrivalRam,
 } from '../../../protocols/libvirt/direct/arrival-ram.ts';
 import {
-  deviceObstacle,
+  memoryDeviceObstacle,
   totalMemoryBytes,
   usesBackingDirectory,
 } from '../../../protocols/libvirt/direct/backing.ts';
@@ -23,9 +23,9 @@ import { attempt, call, type Steps } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 
 type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };
-type AdmittedXml = Pick<ArrivalFacts, 'live' | 'definition'>;
+type AdmittedXml = Pick<ArrivalRamFacts, 'liveDomain' | 'definition'>;
 
-export interface ChosenRam extends ArrivalRam {
+export interface ChosenRam extends ArrivalRamChoice {
   readonly remarks: MigrationWarnings;
 }
 
@@ -44,7 +44,7 @@ export class IncomingRamAllocator {
     const source = readRamParameters(launch);
     const chosen = chooseArrivalRam({ ...admitted, source, destination: this.#offer() });
     const note = describeArrivalRam(chosen, source);
-    const leavesDirectPath = chosen.change === 'loses' && source.ramLayout !== null;
+    const leavesDirectPath = chosen.sharedRamChange === 'loses' && source.ramLayout !== null;
     const warnings = {
       warnings: [],
       notes: note === null ? [] : [note],
@@ -61,8 +61,8 @@ export class IncomingRamAllocator {
     start: (ram: ChosenRam) => Steps<T>,
   ): Steps<T> {
     const chosen = this.choose(admitted, description);
-    const claim = { name: description.name, sizeBytes: totalMemoryBytes(chosen.live) };
-    if (usesBackingDirectory(chosen.live)) this.#startingDomains.add(claim);
+    const claim = { name: description.name, sizeBytes: totalMemoryBytes(chosen.liveDomain) };
+    if (usesBackingDirectory(chosen.liveDomain)) this.#startingDomains.add(claim);
     try {
       return yield* start(chosen);
     } finally {
@@ -76,8 +76,8 @@ export class IncomingRamAllocator {
     let reservedBytes = 0;
     for (const { name, sizeBytes } of this.#startingDomains) {
       const qemu = host.findQemu(name);
-      const created = qemu === null ? null : host.ram.find(qemu.pid);
-      reservedBytes += Math.max(0, sizeBytes - (created?.sizeBytes ?? 0));
+      const createdRam = qemu === null ? null : host.ram.find(qemu.pid);
+      reservedBytes += Math.max(0, sizeBytes - (createdRam?.sizeBytes ?? 0));
     }
     const offer = host.ram.offer();
     const { path, freeBytes } = offer.directory;
@@ -99,14 +99,14 @@ export function* restrictRestoredRam(
   if (!usesBackingDirectory(live)) return;
   const definition = yield* call<string>((done) => libvirt.xml(id, XML_FLAGS.inactive, done));
   // The domain already runs, and must be managed even if this fails.
-  if (!usesBackingDirectory(parseXml(definition))) attempt(() => ram.restrict(pid));
+  if (!usesBackingDirectory(parseXml(definition))) attempt(() => ram.restrictRamFiles(pid));
 }
 
 /**
  * Starts to receive pages into the RAM of the destination QEMU `pid`. Null if they must come in
  * QEMU's stream.
  */
-export function receiveDirectly(
+export function tryReceiveRamDirectly(
   ram: DomainRam,
   pid: number,
   domain: XmlElement,
@@ -114,7 +114,7 @@ export function receiveDirectly(
 ): ArrivingMemory | null {
   const { launch, memoryBytes } = options.description;
   const { ramLayout } = readRamParameters(launch);
-  if (ramLayout === null || deviceObstacle(domain) !== null) return null;
+  if (ramLayout === null || memoryDeviceObstacle(domain) !== null) return null;
   const shared = ram.find(pid);
   if (shared?.layout !== ramLayout || shared.sizeBytes !== memoryBytes) return null;
   return new ArrivingMemory(ram.map(pid), options);

@@ -7,14 +7,21 @@ import type {
   OutgoingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import { checkMayAddSharedRam, deviceObstacle } from '../../../protocols/libvirt/direct/backing.ts';
+import {
+  checkMayAddSharedRam,
+  memoryDeviceObstacle,
+} from '../../../protocols/libvirt/direct/backing.ts';
 import type { RamParameters } from '../../../protocols/libvirt/direct/parameters.ts';
 import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { dialogueSteps } from '../../vmm/run-dialogue.ts';
-import { type DirectDependencies, DirectDomainOutgoing, type OpenDevices } from './outgoing.ts';
+import {
+  type DirectDependencies,
+  DirectDomainOutgoing,
+  type OpenDeviceMigration,
+} from './outgoing.ts';
 
 export interface DescribedRam {
   readonly launch: RamParameters;
@@ -42,34 +49,45 @@ export class DomainMemory {
     const { hold = false, sharedRam, mayGoDirect: mayUseDirectPath = () => true } = options;
     if (sharedRam) checkMayAddSharedRam(domain);
     const shared = ram.find(process.reference.pid);
-    const nesting = yield* dialogueSteps(process, nestingObstacle());
+    const nestingProblem = yield* dialogueSteps(process, nestingObstacle());
     const obstacle =
       shared === null
         ? 'its RAM is not shared'
-        : (deviceObstacle(domain) ??
-          nesting ??
-          (yield* call<string | null>((done) => ram.obstacle(process, done))));
-    const facts = { obstacle, isFlagOn: mayUseDirectPath, mayPostcopy: false, prepared: null };
+        : (memoryDeviceObstacle(domain) ??
+          nestingProblem ??
+          (yield* call<string | null>((done) => ram.findDirectObstacle(process, done))));
+    const facts = {
+      directPathObstacle: obstacle,
+      isDirectMemoryFlagOn: mayUseDirectPath,
+      mayPostcopy: false,
+      prepared: null,
+    };
     this.#path = chooseDataPath(facts).memory;
     const { reason } = this.#path;
     if (hold && reason !== null) throw cannotHoldError(process.reference.name, reason);
-    const offered = reason === null ? shared : null;
+    const offeredRam = reason === null ? shared : null;
     return {
       launch: {
-        ramLayout: offered?.layout ?? null,
+        ramLayout: offeredRam?.layout ?? null,
         gainsSharedRam: sharedRam === true,
         declinesSharedRam: sharedRam === false,
-        isMerged: ram.isMerged(process.reference.pid),
-        isNesting: nesting !== null,
+        isMerged: ram.hasKsmMergedPages(process.reference.pid),
+        isNesting: nestingProblem !== null,
       },
-      memoryBytes: offered?.sizeBytes ?? null,
+      memoryBytes: offeredRam?.sizeBytes ?? null,
     };
   }
 
-  *openDirect(options: OutgoingOptions, openDevices: OpenDevices): Steps<OutgoingMigration> {
+  *openDirect(
+    options: OutgoingOptions,
+    openDevices: OpenDeviceMigration,
+  ): Steps<OutgoingMigration> {
     const { process } = this.#dependencies;
-    const mayNest = yield* dialogueSteps(process, checkNestingAtStart(process.reference.name));
-    const outgoing = new DirectDomainOutgoing(this.#dependencies, options, mayNest);
+    const mustRecheckNesting = yield* dialogueSteps(
+      process,
+      checkNestingAtStart(process.reference.name),
+    );
+    const outgoing = new DirectDomainOutgoing(this.#dependencies, options, mustRecheckNesting);
     return yield* call<OutgoingMigration>((done) => outgoing.open(openDevices, done));
   }
 }

@@ -20,9 +20,9 @@ import {
   DirectDomainSource,
   type DirectEffect,
   type DirectInput,
-  type DirectTag,
+  type DirectRequestTag,
 } from '../../../protocols/libvirt/direct/source.ts';
-import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../../protocols/vmm/source/requests.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { assert } from '../../../util/assert.ts';
@@ -39,7 +39,7 @@ export interface DirectDependencies {
 }
 
 /** Opens the migration that drives libvirt, with its stream on the carrier from `openCarrier`. */
-export type OpenDevices = (
+export type OpenDeviceMigration = (
   openCarrier: (options: CarrierOptions) => Carrier,
   done: Completion<OutgoingMigration>,
 ) => void;
@@ -49,25 +49,29 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   readonly #dependencies: DirectDependencies;
   readonly #options: OutgoingOptions;
   readonly #region: RamRegion;
-  readonly #rounds: PageRounds;
-  readonly #runner: MachineRunner<DirectTag, DirectInput, DirectEffect>;
-  readonly #pending = new PendingRequests();
+  readonly #pageRounds: PageRounds;
+  readonly #runner: MachineRunner<DirectRequestTag, DirectInput, DirectEffect>;
+  readonly #pendingRequests = new PendingRequests();
   #deviceMigration: OutgoingMigration | null = null;
   #carrier: DeviceCarrier | null = null;
-  #onDrained: (() => void) | null = null;
+  #onDisksDrained: (() => void) | null = null;
 
   /** Throws if the RAM cannot be tracked. `open` must follow. */
-  constructor(dependencies: DirectDependencies, options: OutgoingOptions, mayNest: boolean) {
+  constructor(
+    dependencies: DirectDependencies,
+    options: OutgoingOptions,
+    mustRecheckNesting: boolean,
+  ) {
     const { ram, clock, process } = dependencies;
     const { name, pid } = process.reference;
-    const offer = readEndpoint(options.endpoint).memory;
-    const tracked = ram.track(pid);
+    const offer = decodeQemuEndpoint(options.endpoint).memory;
+    const trackedRam = ram.track(pid);
     this.#dependencies = dependencies;
     this.#options = options;
-    this.#region = tracked.region;
-    this.#rounds = new PageRounds(
+    this.#region = trackedRam.region;
+    this.#pageRounds = new PageRounds(
       {
-        ...tracked,
+        ...trackedRam,
         guestName: name,
         host: ram.host,
         isPeerEmpty: offer.path === 'direct' && offer.isEmpty,
@@ -79,16 +83,16 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         onFailure: (error) => this.#runner.send({ type: 'pagesFailed', error }),
       },
     );
-    const machine = new DirectDomainSource(name, mayNest);
+    const machine = new DirectDomainSource(name, mustRecheckNesting);
     const perform = (effect: DirectEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine, process, clock, perform });
   }
 
-  open(openDevices: OpenDevices, done: Completion<OutgoingMigration>): void {
+  open(openDevices: OpenDeviceMigration, done: Completion<OutgoingMigration>): void {
     const openCarrier = (options: CarrierOptions): Carrier => {
       this.#carrier = this.#dependencies.ram.openCarrier(options, () => {
         this.#runner.send({ type: 'paused' });
-        this.#onDrained?.();
+        this.#onDisksDrained?.();
       });
       return this.#carrier;
     };
@@ -105,7 +109,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#rounds.round(this.#failIfRamTruncated(done));
+    this.#pageRounds.round(this.#failIfRamTruncated(done));
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -113,7 +117,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const pages = this.#rounds.progress();
+    const pages = this.#pageRounds.progress();
     return { ...pages, wireBytes: pages.wireBytes + (this.#carrier?.counters().wireBytes ?? 0) };
   }
 
@@ -126,7 +130,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    this.#rounds.digests(firstPage, pageCount, done);
+    this.#pageRounds.digests(firstPage, pageCount, done);
   }
 
   writeReturn(bytes: Uint8Array): void {
@@ -140,7 +144,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   destroySource(done: Completion<void>): void {
     this.#runner.send({ type: 'close' });
-    this.#rounds.closeAndKill(
+    this.#pageRounds.closeAndKill(
       (killed) => this.#devices.destroySource(killed),
       (outcome) => {
         this.#close();
@@ -155,19 +159,22 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   #request<T>(input: DirectInput & { readonly type: Request }, done: Completion<T>): void {
-    this.#pending.add(input.type, done);
-    if (this.#rounds.isClosed) this.#close();
+    this.#pendingRequests.add(input.type, done);
+    if (this.#pageRounds.isClosed) this.#close();
     else this.#runner.send(input);
   }
 
   #close(): void {
     this.#runner.send({ type: 'close' });
-    this.#rounds.close();
-    this.#pending.cancel(this.#dependencies.process.reference.name, this.#dependencies.ram.host);
+    this.#pageRounds.close();
+    this.#pendingRequests.cancel(
+      this.#dependencies.process.reference.name,
+      this.#dependencies.ram.host,
+    );
   }
 
   #perform(effect: DirectEffect): void {
-    const answer = (tag: DirectTag): Completion<unknown> => {
+    const answer = (tag: DirectRequestTag): Completion<unknown> => {
       return (outcome) => this.#runner.send({ type: 'answer', tag, outcome });
     };
     switch (effect.type) {
@@ -176,7 +183,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
       case 'round':
         return this.round(answer('round'));
       case 'lastRound':
-        return this.#rounds.lastRound(this.#failIfRamTruncated(answer('lastRound')));
+        return this.#pageRounds.lastRound(this.#failIfRamTruncated(answer('lastRound')));
       case 'releaseDevices':
         return this.#carrier?.release();
       case 'throttle':
@@ -186,7 +193,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
       case 'fail':
         return this.#options.onFailure(effect.error);
       case 'done':
-        return this.#pending.take(effect.request)?.(effect.outcome);
+        return this.#pendingRequests.take(effect.request)?.(effect.outcome);
     }
   }
 
@@ -196,13 +203,13 @@ export class DirectDomainOutgoing implements OutgoingMigration {
    */
   #drainDisks(done: Completion<void>): void {
     let isAnswered = false;
-    const once: Completion<unknown> = (outcome) => {
+    const completeOnce: Completion<unknown> = (outcome) => {
       if (isAnswered) return;
       isAnswered = true;
       done(outcome.ok ? succeeded(undefined) : outcome);
     };
-    this.#onDrained = () => once(succeeded(undefined));
-    this.#dependencies.process.execute('transaction', { actions: [] }, once);
+    this.#onDisksDrained = () => completeOnce(succeeded(undefined));
+    this.#dependencies.process.execute('transaction', { actions: [] }, completeOnce);
   }
 
   #failIfRamTruncated(done: Completion<RoundReport>): Completion<RoundReport> {

@@ -13,48 +13,48 @@ import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { checkDisksBelongToDomain } from '../../../protocols/libvirt/disks/checks.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { withImages } from '../../../protocols/libvirt/disks/placement.ts';
+import { withPlacedImages } from '../../../protocols/libvirt/disks/placement.ts';
 import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
-import { isOversized } from '../../../protocols/vmm/disks/targets.ts';
+import { isDeviceLargerThanDisk } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../../util/steps.ts';
-import { concernsDestination, readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { needsDestinationCheck, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import {
   type PreparationDependencies,
   prepareWithDisks,
 } from '../../vmm/disks/prepare-incoming.ts';
 
-export interface ArrivingDisks {
+export interface ArrivingDisksDependencies {
   readonly host: DomainDiskHost;
   readonly clock: Clock;
   /** The running domain, as the source described it. It must have passed the allow list. */
   readonly domain: XmlElement;
   /** Throws if the allow list refuses this XML. It judges the paths that an operator chose. */
-  readonly allow: (domain: XmlElement) => void;
+  readonly checkAllowed: (domain: XmlElement) => void;
 }
 
 /** Makes a domain's XML, running or as defined, name this host's images. */
-export type Placement = (domain: XmlElement) => XmlElement;
+export type DiskPathRewriter = (domain: XmlElement) => XmlElement;
 
 /** Opens the images, lets `prepare` start QEMU on them, and adds the disks to what it returns. */
 export function* receiveDisks(
-  dependencies: ArrivingDisks,
+  dependencies: ArrivingDisksDependencies,
   options: IncomingOptions,
-  prepare: (place: Placement) => Steps<IncomingGuest>,
+  prepare: (rewriteDiskPaths: DiskPathRewriter) => Steps<IncomingGuest>,
 ): Steps<IncomingGuest> {
   const { host, clock } = dependencies;
   const { contents, reserved } = host;
   const sourceDescription = options.description;
-  checkParameters(dependencies, readDiskParameters(sourceDescription));
+  checkDiskParameters(dependencies, readDiskParameters(sourceDescription));
   const description = contents
     ? yield* call<GuestDescription>((done) => contents.compare(sourceDescription, done))
     : sourceDescription;
   const diskParameters = readDiskParameters(description);
-  if (!concernsDestination(diskParameters)) return yield* prepare((domain) => domain);
+  if (!needsDestinationCheck(diskParameters)) return yield* prepare((domain) => domain);
   const prepareMemory: PreparationDependencies['prepareMemory'] = (images, done) =>
     runSteps(
       clock,
-      prepare((domain) => withImages(domain, images)),
+      prepare((domain) => withPlacedImages(domain, images)),
       done,
     );
   const preparation = {
@@ -62,7 +62,7 @@ export function* receiveDisks(
     clock,
     parameters: diskParameters,
     options,
-    reserved,
+    reservedTargets: reserved,
     keepsPaths: true,
     prepareMemory,
   };
@@ -71,11 +71,11 @@ export function* receiveDisks(
 
 /** The dry run. Returns what the disks would take of the data directory. */
 export function* checkDisks(
-  dependencies: ArrivingDisks,
+  dependencies: ArrivingDisksDependencies,
   description: GuestDescription,
 ): Steps<DiskSpace | null> {
   const { checkTargets } = dependencies.host;
-  checkParameters(dependencies, readDiskParameters(description));
+  checkDiskParameters(dependencies, readDiskParameters(description));
   return checkTargets
     ? yield* call<DiskSpace | null>((done) => checkTargets(description, done))
     : null;
@@ -86,19 +86,21 @@ export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): v
   checkImagesCurrent(records, diskFilesOf(domain));
 }
 
-function checkParameters(
-  { host, domain, allow }: ArrivingDisks,
+function checkDiskParameters(
+  { host, domain, checkAllowed }: ArrivingDisksDependencies,
   diskParameters: DiskParameters,
 ): void {
   checkDisksBelongToDomain(domain, diskParameters);
   const images = diskParameters.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
     const file = target ?? sourceFile;
-    const limitBytes = isOversized(file, { format, sizeBytes }, host.files) ? sizeBytes : null;
+    const limitBytes = isDeviceLargerThanDisk(file, { format, sizeBytes }, host.files)
+      ? sizeBytes
+      : null;
     const isDevice = host.files.isDevice(file);
     return { sourceFile, file, format, isDevice, limitBytes, backingFiles: [] };
   });
-  const placed = withImages(domain, images);
-  if (diskParameters.copied.some(({ target }) => target !== null)) allow(placed);
+  const rewrittenDomain = withPlacedImages(domain, images);
+  if (diskParameters.copied.some(({ target }) => target !== null)) checkAllowed(rewrittenDomain);
   // The backing files of a copied disk are used only if they have no record.
   const copied = diskParameters.copied.map(({ file }) => file);
   checkImagesCurrent(host.records, diskFilesOf(domain, copied));

@@ -27,13 +27,13 @@ function readWithReactivation(
 ): DiskReader['read'] {
   const read = reader.read.bind(reader);
   return (exportName, wantedBlocks, done) =>
-    read(exportName, wantedBlocks, (first) => {
-      if (first.ok || wantedBlocks.kind !== 'dirty') return done(first);
+    read(exportName, wantedBlocks, (firstRead) => {
+      if (firstRead.ok || wantedBlocks.kind !== 'dirty') return done(firstRead);
       // No block may be under way twice.
       reader.awaitWritten((writeOutcome) => {
-        if (!writeOutcome.ok) return done(first);
-        monitor.execute('blockdev-set-active', { 'node-name': node, active: true }, (active) =>
-          active.ok ? read(exportName, wantedBlocks, done) : done(first),
+        if (!writeOutcome.ok) return done(firstRead);
+        monitor.execute('blockdev-set-active', { 'node-name': node, active: true }, (activation) =>
+          activation.ok ? read(exportName, wantedBlocks, done) : done(firstRead),
         );
       });
     });

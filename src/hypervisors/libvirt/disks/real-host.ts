@@ -2,15 +2,19 @@
 
 import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import type { DiskContents, DomainDiskHost } from '../../../ports/libvirt/disks.ts';
-import type { Target } from '../../../ports/vmm/disk-images.ts';
+import type { DomainDiskHost, ReadOnlyFileComparer } from '../../../ports/libvirt/disks.ts';
+import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { chownImage } from '../../image-files.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
-import { filesOf, findLostFiles, refuseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
-import { describeFiles } from '../../vmm/disks/contents/named-files.ts';
+import {
+  findLostFiles,
+  imageChainOf,
+  refuseLostFiles,
+} from '../../vmm/disks/contents/lost-files.ts';
+import { describeNamedFiles } from '../../vmm/disks/contents/named-files.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
 import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
 import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
@@ -22,7 +26,7 @@ const QEMU_HOME = '/var/lib/libvirt/qemu';
 
 export function realDomainDiskHost(
   host: ImageHost,
-  reserved: Set<Target> = new Set(),
+  reserved: Set<TargetImage> = new Set(),
 ): DomainDiskHost {
   const disks = realDiskHost(host);
   return {
@@ -38,31 +42,37 @@ export function realDomainDiskHost(
     disksOf: (pid) => realProcessDisks(pid, privateDirectoryOf(pid)),
     contents: REAL_DISK_CONTENTS,
     checkTargets: (description, done) =>
-      complete(() => checkTargets(host.dataDir, description, [...reserved], true), done),
+      completeFromPromise(() => checkTargets(host.dataDir, description, [...reserved], true), done),
   };
 }
 
 /** The one directory in which a confined QEMU may create sockets. libvirt removes it with the domain. */
 function privateDirectoryOf(pid: number): string {
   const args = attempt(() => commandLine(pid).join(' '));
-  const key = /(\/[^\s"=,]*\/master-key\.aes)/.exec(args.ok ? args.value : '')?.[1];
-  return key === undefined ? QEMU_HOME : dirname(key);
+  const masterKeyPath = /(\/[^\s"=,]*\/master-key\.aes)/.exec(args.ok ? args.value : '')?.[1];
+  return masterKeyPath === undefined ? QEMU_HOME : dirname(masterKeyPath);
 }
 
-const REAL_DISK_CONTENTS: DiskContents = {
+const REAL_DISK_CONTENTS: ReadOnlyFileComparer = {
   describe: ({ pid, blocks, parameters, declared }, done) =>
-    complete(async () => {
+    completeFromPromise(async () => {
       const drives = parseDrives(blocks, '/');
-      const lost = findLostFiles(drives, pid, '/');
+      const lostFiles = findLostFiles(drives, pid, '/');
       for (const drive of drives)
-        if (drive.medium) refuseLostFiles(drive, filesOf(drive.medium, '/'), lost, []);
-      const source = { drives, args: commandLine(pid), workingDirectory: '/', pid, lost };
+        if (drive.medium) refuseLostFiles(drive, imageChainOf(drive.medium, '/'), lostFiles, []);
+      const source = {
+        drives,
+        args: commandLine(pid),
+        workingDirectory: '/',
+        pid,
+        lost: lostFiles,
+      };
       // Every release that knows domains compares these files, so no expectation is passed on.
-      return await describeFiles(
+      return await describeNamedFiles(
         { ...source, sharedDisks: declared, disks: parameters },
         new WarningCollector(),
       );
     }, done),
   compare: (description, done) =>
-    complete(() => requireSameFiles(description, HASH_TIMEOUT_MS.migration), done),
+    completeFromPromise(() => requireSameFiles(description, HASH_TIMEOUT_MS.migration), done),
 };

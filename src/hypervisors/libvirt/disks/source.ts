@@ -16,7 +16,10 @@ import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
-import { refuseCheckpoints, refuseLeftBehind } from '../../../protocols/libvirt/disks/checks.ts';
+import {
+  checkNoCheckpointLost,
+  refuseLeftBehind,
+} from '../../../protocols/libvirt/disks/checks.ts';
 import {
   cephNameOf,
   type DomainDisk,
@@ -54,32 +57,35 @@ export class DomainDisks extends GuestDisks {
       ...dependencies,
       process: null,
       host: withDiskReactivation(host, monitor),
-      kernel: host.disksOf(pid),
+      processDisks: host.disksOf(pid),
     });
     this.#dependencies = dependencies;
   }
 
   /**
    * Chooses the disks to copy, and returns them with the keys to add to the launch data. Throws if a
-   * disk cannot migrate. `places` are the files and directories that the operator declared shared.
+   * disk cannot migrate. `sharedPaths` are the files and directories that the operator declared shared.
    */
   *describe(
     domain: XmlElement,
-    places: readonly string[],
+    sharedPaths: readonly string[],
     options: DiskCopyOptions,
   ): Steps<DescribedLaunch> {
     const { host, monitor, pid } = this.#dependencies;
     const disks = disksOf(domain);
     const hasChoices = Object.keys(options.diskChoices ?? {}).length > 0;
     if (disks.length === 0 && !hasChoices) return { launch: { disks: NO_DISKS }, disks: [] };
-    const declared = declaredFiles(domain, places);
+    const declared = declaredSharedFiles(domain, sharedPaths);
     const blocks = yield* dialogueSteps(monitor, runCommand('query-block'));
-    const source = { process: monitor, files: host.files, declared: new Set(declared) };
-    const found = yield* findDisks({ ...source, drives: namedDrives(blocks, disks) }, options);
+    const source = { process: monitor, files: host.files, declaredSharedFiles: new Set(declared) };
+    const found = yield* findDisks(
+      { ...source, drives: drivesWithLibvirtNames(blocks, disks) },
+      options,
+    );
     const diskParameters = restrictFilesToXml(found, domain, declared);
     refuseLeftBehind(domain, diskParameters);
     if (diskParameters.copied.length > 0)
-      refuseCheckpoints(
+      checkNoCheckpointLost(
         diskParameters,
         parseBlockNodes(yield* dialogueSteps(monitor, runCommand('query-named-block-nodes'))),
       );
@@ -106,11 +112,14 @@ export class DomainDisks extends GuestDisks {
 }
 
 /** The writable images of a running domain, for the log's history of them. */
-export function imagesOf(domain: XmlElement, places: readonly string[]): readonly OpenImage[] {
+export function writableImagesOf(
+  domain: XmlElement,
+  sharedPaths: readonly string[],
+): readonly OpenImage[] {
   return disksOf(domain).flatMap(({ name, file, format, backingFiles, isReadOnly, element }) => {
     if (isReadOnly) return [];
     const image = { drive: name, format, backingFiles };
-    if (file !== null) return { ...image, file, isShared: isDeclaredShared(file, places) };
+    if (file !== null) return { ...image, file, isShared: isDeclaredShared(file, sharedPaths) };
     const ceph = cephNameOf(element);
     return ceph === null ? [] : { ...image, file: ceph, isShared: true, isUnreported: true };
   });
@@ -120,13 +129,19 @@ export function sharedImagesOf(migration: GuestDescription | OutgoingOptions): r
   return readDiskParameters(migration).shared.map(({ file }) => file);
 }
 
-function declaredFiles(domain: XmlElement, places: readonly string[]): readonly string[] {
+function declaredSharedFiles(
+  domain: XmlElement,
+  sharedPaths: readonly string[],
+): readonly string[] {
   const files = new Set([...diskFilesOf(domain), ...nvramFilesOf(domain)]);
-  return [...files].filter((file) => isDeclaredShared(file, places));
+  return [...files].filter((file) => isDeclaredShared(file, sharedPaths));
 }
 
 /** QEMU's drives under libvirt's names. Firmware is left out, because QEMU's stream carries it. */
-function namedDrives(blocks: unknown, disks: readonly DomainDisk[]): readonly DriveDefinition[] {
+function drivesWithLibvirtNames(
+  blocks: unknown,
+  disks: readonly DomainDisk[],
+): readonly DriveDefinition[] {
   const unmatched = new Set(parseDrives(blocks, '/'));
   return disks.flatMap(({ name, file }) => {
     const drive = [...unmatched].find(

@@ -4,11 +4,11 @@ import { dirname, join, resolve } from 'node:path';
 import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
 import { attempt } from '../../../util/steps.ts';
 
-export const TMPFS = 0x01021994;
-const BLOCK_BYTES = 512;
+export const TMPFS_MAGIC = 0x01021994;
+const STAT_BLOCK_BYTES = 512;
 
 /** libvirt uses a subdirectory of a `memory_backing_dir` that is configured. */
-export function backingPath(read: (path: string) => string | null): string {
+export function ramBackingPath(read: (path: string) => string | null): string {
   const settings = read('/etc/libvirt/qemu.conf') ?? '';
   const configured = /^\s*memory_backing_dir\s*=\s*["'](.+?)["']/m.exec(settings)?.[1];
   return configured === undefined
@@ -16,21 +16,24 @@ export function backingPath(read: (path: string) => string | null): string {
     : resolve('/', configured, 'libvirt/qemu');
 }
 
-export function backingDirectory(path: string): BackingDirectory {
-  let existing = path;
-  while (!existsSync(existing)) existing = dirname(existing);
-  const { type, bavail, bsize } = statfsSync(existing);
-  if (type !== TMPFS) return { path, freeBytes: null };
-  return { path, freeBytes: Math.max(0, bavail * bsize - untouchedBytes(`${path}/`)) };
+export function inspectBackingDirectory(path: string): BackingDirectory {
+  let existingAncestor = path;
+  while (!existsSync(existingAncestor)) existingAncestor = dirname(existingAncestor);
+  const { type, bavail, bsize } = statfsSync(existingAncestor);
+  if (type !== TMPFS_MAGIC) return { path, freeBytes: null };
+  return { path, freeBytes: Math.max(0, bavail * bsize - unallocatedBytesUnder(`${path}/`)) };
 }
 
 /** The RAM that other domains have not touched yet, and may at any time. */
-function untouchedBytes(path: string): number {
+function unallocatedBytesUnder(path: string): number {
   // Each entry is tried alone, because a domain that stops meanwhile must not hide the others.
-  const counted = attempt(() => {
+  const byteCount = attempt(() => {
     const entry = lstatSync(path);
-    if (!entry.isDirectory()) return Math.max(0, entry.size - entry.blocks * BLOCK_BYTES);
-    return readdirSync(path).reduce((sum, name) => sum + untouchedBytes(join(path, name)), 0);
+    if (!entry.isDirectory()) return Math.max(0, entry.size - entry.blocks * STAT_BLOCK_BYTES);
+    return readdirSync(path).reduce(
+      (sum, name) => sum + unallocatedBytesUnder(join(path, name)),
+      0,
+    );
   });
-  return counted.ok ? counted.value : 0;
+  return byteCount.ok ? byteCount.value : 0;
 }

@@ -8,16 +8,16 @@ import type {
   LibvirtConnection,
   LibvirtDaemon,
   LifecycleEvent,
-  Phase,
+  MigrationPhaseInput,
 } from '../../../ports/libvirt/daemon.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { readPools } from '../../libvirt-pools.ts';
-import { rootOf, socketsFor } from './installation.ts';
+import { candidateSocketsFor, libvirtRootOf } from './installation.ts';
 import { startKeeper } from './keeper.ts';
 import { type PoolAccess, withPoolVolumes } from './pool-volumes.ts';
-import { type Call, RpcChannel } from './rpc.ts';
+import { type RpcCall, RpcChannel } from './rpc.ts';
 import { snapshotCalls } from './snapshots.ts';
 import {
   bytes,
@@ -30,8 +30,8 @@ import {
   type XdrReader,
 } from './xdr.ts';
 
-export const PROGRAM = 0x20008086;
-const QEMU_PROGRAM = 0x20008087;
+export const REMOTE_RPC_PROGRAM = 0x20008086;
+const QEMU_RPC_PROGRAM = 0x20008087;
 const QEMU_MONITOR_COMMAND = 1;
 const PROCEDURES = {
   open: 1,
@@ -65,19 +65,23 @@ const PROCEDURES = {
   watch: 316,
   lifecycleEvent: 318,
 } as const;
-const ERRORS = { noDomain: 42, invalidOperation: 55, unsupportedOperation: 84 } as const;
+const LIBVIRT_ERROR_CODES = {
+  noDomain: 42,
+  invalidOperation: 55,
+  unsupportedOperation: 84,
+} as const;
 /** Removes a managed save, which would otherwise refuse the call. Keeps NVRAM and TPM state. */
 const UNDEFINE_FLAGS = 1 | 8 | 64;
 const NO_FLAGS = int(0);
 const NO_COOKIE = bytes(new Uint8Array());
 const OFF_STATE: DomainState = { state: 'off', pausedBy: null };
-const STATES: Readonly<Record<number, DomainState['state']>> = {
+const STATE_BY_CODE: Readonly<Record<number, DomainState['state']>> = {
   1: 'running',
   3: 'paused',
   5: 'off',
 };
 /** By libvirt's reason for being off: shut down, destroyed, crashed, migrated, saved, reverted. */
-const HAS_CRASHED: Readonly<Record<number, boolean>> = {
+const IS_CRASH_BY_SHUTOFF_REASON: Readonly<Record<number, boolean>> = {
   1: false,
   2: false,
   3: true,
@@ -85,7 +89,7 @@ const HAS_CRASHED: Readonly<Record<number, boolean>> = {
   5: false,
   7: false,
 };
-const PAUSED_BY: Readonly<Record<number, DomainState['pausedBy']>> = {
+const PAUSE_CAUSE_BY_REASON: Readonly<Record<number, DomainState['pausedBy']>> = {
   1: 'user',
   2: 'migration',
   11: 'migration',
@@ -99,181 +103,194 @@ export function libvirtDaemon(path: string): LibvirtDaemon {
 
 /** Connects to libvirtd, and completes with what `wrap` makes of the channel. */
 export function openChannel<T>(path: string, wrap: ChannelWrapper<T>, done: Completion<T>): void {
-  connectToFirst(socketsFor(path).filter(existsSync), path, wrap, done);
+  connectToFirstLiveSocket(candidateSocketsFor(path).filter(existsSync), path, wrap, done);
 }
 
 type ChannelWrapper<T> = (channel: RpcChannel, socket: Socket) => T;
 
 /** A daemon that no longer runs may have left its socket behind. */
-function connectToFirst<T>(
+function connectToFirstLiveSocket<T>(
   paths: readonly string[],
-  configured: string,
+  configuredPath: string,
   wrap: ChannelWrapper<T>,
   done: Completion<T>,
 ): void {
-  const [path = configured, ...others] = paths;
+  const [path = configuredPath, ...others] = paths;
   const socket = connect(path);
-  const refuse = (error: Error): void =>
+  const onConnectError = (error: Error): void =>
     others.length > 0
-      ? connectToFirst(others, configured, wrap, done)
+      ? connectToFirstLiveSocket(others, configuredPath, wrap, done)
       : done(failed(libvirtUnreachableError(path, error)));
-  socket.once('error', refuse).once('connect', () => {
-    socket.off('error', refuse);
+  socket.once('error', onConnectError).once('connect', () => {
+    socket.off('error', onConnectError);
     const channel = new RpcChannel(socket);
-    open(channel, (opened) => {
+    openLibvirtSession(channel, (opened) => {
       if (!opened.ok) channel.close();
       done(opened.ok ? succeeded(wrap(channel, socket)) : opened);
     });
   });
 }
 
-function open(channel: RpcChannel, done: Completion<void>): void {
+function openLibvirtSession(channel: RpcChannel, done: Completion<void>): void {
   // Asking for the kinds of authentication is what lets root past polkit.
-  channel.call(request('authList', [], ignoreReply), (authListReply) => {
+  channel.call(buildRpcCall('authList', [], ignoreReply), (authListReply) => {
     if (!authListReply.ok) done(authListReply);
     else
       channel.call(
-        request('open', [optional(text('qemu:///system')), NO_FLAGS], ignoreReply),
+        buildRpcCall('open', [optional(text('qemu:///system')), NO_FLAGS], ignoreReply),
         done,
       );
   });
 }
 
 function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtConnection {
-  const ask = <T>(done: Completion<T>, ...call: Parameters<typeof request<T>>): void =>
-    channel.call(request(...call), done);
-  let isKept = false;
+  const ask = <T>(done: Completion<T>, ...call: Parameters<typeof buildRpcCall<T>>): void =>
+    channel.call(buildRpcCall(...call), done);
+  let hasKeeper = false;
   const listeners: ((event: LifecycleEvent) => void)[] = [];
   channel.readEvent = (program, procedure, body) => {
-    if (program !== PROGRAM || procedure !== PROCEDURES.lifecycleEvent) return null;
-    const registration = body.int();
+    if (program !== REMOTE_RPC_PROGRAM || procedure !== PROCEDURES.lifecycleEvent) return null;
+    const callbackId = body.int();
     const event = { domain: body.domain(), event: body.int(), detail: body.int() };
-    return () => listeners[registration]?.(event);
+    return () => listeners[callbackId]?.(event);
   };
-  const isSet = (reply: XdrReader): boolean => reply.int() !== 0;
-  const argsOf = (phase: Phase): Buffer[] => [
+  const readBoolean = (reply: XdrReader): boolean => reply.int() !== 0;
+  const encodePhase = (phase: MigrationPhaseInput): Buffer[] => [
     parameters(phase.parameters),
     bytes(phase.cookie),
     int(phase.flags),
   ];
   return {
-    ...snapshotCalls(channel, PROGRAM),
+    ...snapshotCalls(channel, REMOTE_RPC_PROGRAM),
     version: (done) => ask(done, 'version', [], (reply) => reply.long()),
     list: (done) =>
       ask(done, 'list', [int(1), NO_FLAGS], (reply) => reply.list(() => reply.domain())),
     lookup: (name, done) =>
-      ask(done, 'lookup', [text(name)], readDomain, { [ERRORS.noDomain]: null }),
+      ask(done, 'lookup', [text(name)], readDomain, { [LIBVIRT_ERROR_CODES.noDomain]: null }),
     state: (id, done) =>
-      ask(done, 'state', [domain(id), NO_FLAGS], readState, { [ERRORS.noDomain]: OFF_STATE }),
+      ask(done, 'state', [domain(id), NO_FLAGS], readState, {
+        [LIBVIRT_ERROR_CODES.noDomain]: OFF_STATE,
+      }),
     xml: (id, flags, done) => ask(done, 'xml', [domain(id), int(flags)], (reply) => reply.text()),
-    isPersistent: (id, done) => ask(done, 'isPersistent', [domain(id)], isSet),
+    isPersistent: (id, done) => ask(done, 'isPersistent', [domain(id)], readBoolean),
     define: (xml, done) => ask(done, 'define', [text(xml)], readDomain),
     undefine: (id, done) => ask(done, 'undefine', [domain(id), int(UNDEFINE_FLAGS)], ignoreReply),
     start: (id, done) => ask(done, 'start', [domain(id), NO_FLAGS], ignoreReply),
     resume: (id, done) => ask(done, 'resume', [domain(id)], ignoreReply),
     shutdown: (id, done) => ask(done, 'shutdown', [domain(id)], ignoreReply),
     destroy: (id, done) => ask(done, 'destroy', [domain(id)], ignoreReply),
-    autostart: (id, done) => ask(done, 'autostart', [domain(id)], isSet),
+    autostart: (id, done) => ask(done, 'autostart', [domain(id)], readBoolean),
     setAutostart: (id, isOn, done) =>
       ask(done, 'setAutostart', [domain(id), int(+isOn)], ignoreReply),
     qmp: (id, command, args, done) => channel.call(qmpCall(id, command, args), done),
     hasJob: (id, done) =>
-      ask(done, 'jobInfo', [domain(id)], isSet, {
-        [ERRORS.noDomain]: false,
+      ask(done, 'jobInfo', [domain(id)], readBoolean, {
+        [LIBVIRT_ERROR_CODES.noDomain]: false,
         // The domain is not running.
-        [ERRORS.invalidOperation]: false,
+        [LIBVIRT_ERROR_CODES.invalidOperation]: false,
         // An incoming migration has no statistics.
-        [ERRORS.unsupportedOperation]: true,
+        [LIBVIRT_ERROR_CODES.unsupportedOperation]: true,
       }),
     abortJob: (id, done) => ask(done, 'abortJob', [domain(id)], ignoreReply),
-    begin: (id, flags, done) =>
+    beginMigration: (id, flags, done) =>
       ask(done, 'begin', [domain(id), parameters({}), int(flags)], (reply) => ({
         cookie: reply.bytes(),
         xml: reply.text(),
       })),
-    prepare: (phase, done) => ask(done, 'prepare', argsOf(phase), (reply) => reply.bytes()),
-    perform: (id, phase, done) =>
-      ask(done, 'perform', [domain(id), optional(null), ...argsOf(phase)], ignoreReply),
-    finish: (name, flags, isCancelled, done) =>
+    prepareMigration: (phase, done) =>
+      ask(done, 'prepare', encodePhase(phase), (reply) => reply.bytes()),
+    performMigration: (id, phase, done) =>
+      ask(done, 'perform', [domain(id), optional(null), ...encodePhase(phase)], ignoreReply),
+    finishMigration: (name, flags, isCancelled, done) =>
       ask(
         done,
         'finish',
         [parameters({ destination_name: name }), NO_COOKIE, int(flags), int(+isCancelled)],
         ignoreReply,
       ),
-    confirm: (id, flags, isCancelled, done) =>
+    confirmMigration: (id, flags, isCancelled, done) =>
       ask(
         done,
         'confirm',
         [domain(id), parameters({}), NO_COOKIE, int(flags), int(+isCancelled)],
         ignoreReply,
       ),
-    watch: (listener, done) =>
+    watchLifecycle: (listener, done) =>
       ask(done, 'watch', [int(0), optional(null)], (reply) => {
         listeners[reply.int()] = listener;
       }),
     startKeeper(label, done) {
-      isKept = true;
+      hasKeeper = true;
       if (channel.error === null) startKeeper(socket, label, done);
       else setImmediate(done, failed(channel.error));
     },
     onClose: (listener) => channel.onClose(listener),
     // libvirtd logs an error for a connection that ends without Close. A kept one must stay open.
-    close: () => channel.close(isKept ? undefined : request('close', [], ignoreReply)),
+    close: () => channel.close(hasKeeper ? undefined : buildRpcCall('close', [], ignoreReply)),
   };
 }
 
 function createPoolAccess(channel: RpcChannel, socket: string): PoolAccess {
-  const ask = <T>(...call: Parameters<typeof request<T>>): Promise<T> =>
-    toPromise((done) => channel.call(request(...call), done));
+  const ask = <T>(...call: Parameters<typeof buildRpcCall<T>>): Promise<T> =>
+    toPromise((done) => channel.call(buildRpcCall(...call), done));
   // A pool is a name and a UUID, and a volume three texts. Both are passed back as they came.
-  const handle = (reply: XdrReader): Buffer => reply.rest();
-  const lookup = (pool: string): Promise<Buffer> => ask('lookupPool', [text(pool)], handle);
+  const readOpaqueHandle = (reply: XdrReader): Buffer => reply.rest();
+  const lookup = (pool: string): Promise<Buffer> =>
+    ask('lookupPool', [text(pool)], readOpaqueHandle);
   return {
-    pools: () => readPools(HOST_FILES, rootOf(socket)),
+    pools: () => readPools(HOST_FILES, libvirtRootOf(socket)),
     async pathOf({ pool, name }) {
-      const volume = await ask('lookupVolume', [await lookup(pool), text(name)], handle);
+      const volume = await ask('lookupVolume', [await lookup(pool), text(name)], readOpaqueHandle);
       return await ask('volumePath', [volume], (reply) => reply.text());
     },
     refresh: async (pool) => await ask('refreshPool', [await lookup(pool), NO_FLAGS], ignoreReply),
   };
 }
 
-function request<T>(
+function buildRpcCall<T>(
   name: keyof typeof PROCEDURES,
   args: readonly Buffer[],
   read: (reply: XdrReader) => T,
-  meanings?: Readonly<Record<number, T>>,
-): Call<T> {
-  return { program: PROGRAM, procedure: PROCEDURES[name], args, read, meanings };
+  resultsByErrorCode?: Readonly<Record<number, T>>,
+): RpcCall<T> {
+  return {
+    program: REMOTE_RPC_PROGRAM,
+    procedure: PROCEDURES[name],
+    args,
+    read,
+    resultsByErrorCode,
+  };
 }
 
 const ignoreReply = (): void => undefined;
 const readDomain = (reply: XdrReader): DomainId => reply.domain();
 
 function readState(reply: XdrReader): DomainState {
-  const state = STATES[reply.int()] ?? 'other';
-  const hasCrashed = state === 'off' ? HAS_CRASHED[reply.int()] : undefined;
+  const state = STATE_BY_CODE[reply.int()] ?? 'other';
+  const hasCrashed = state === 'off' ? IS_CRASH_BY_SHUTOFF_REASON[reply.int()] : undefined;
   if (hasCrashed !== undefined) return { ...OFF_STATE, hasCrashed };
-  return { state, pausedBy: state === 'paused' ? (PAUSED_BY[reply.int()] ?? 'other') : null };
+  return {
+    state,
+    pausedBy: state === 'paused' ? (PAUSE_CAUSE_BY_REASON[reply.int()] ?? 'other') : null,
+  };
 }
 
-function qmpCall(id: DomainId, execute: string, args: unknown): Call<unknown> {
+function qmpCall(id: DomainId, execute: string, args: unknown): RpcCall<unknown> {
   const command = text(JSON.stringify({ execute, arguments: args }));
   const read = (reply: XdrReader): unknown => {
-    const answer = parseAnswer(reply.text());
+    const answer = parseQmpReply(reply.text());
     if ('return' in answer) return answer.return;
     return new DwcpError('ERR_DWCP_QMP', `QEMU refused ${execute}: ${answer.error?.desc}`);
   };
   return {
-    program: QEMU_PROGRAM,
+    program: QEMU_RPC_PROGRAM,
     procedure: QEMU_MONITOR_COMMAND,
     args: [domain(id), command, NO_FLAGS],
     read,
   };
 }
 
-function parseAnswer(json: string): {
+function parseQmpReply(json: string): {
   readonly return?: unknown;
   readonly error?: { readonly desc?: string };
 } {

@@ -13,17 +13,19 @@ import { HOST_FILES } from '../../../system/host-files.ts';
 import { outcomeOf } from '../../../util/errors.ts';
 import { readOrNull } from '../../failed-reads.ts';
 import { readPools } from '../../libvirt-pools.ts';
-import { textOrThrow } from '../../vmm/find-process.ts';
-import { rootOf } from './installation.ts';
+import { readTextIfPresent } from '../../vmm/find-process.ts';
+import { libvirtRootOf } from './installation.ts';
 
 /** The definitions, and the state of running domains, which has their hot-plugged disks. */
-const DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
+const DOMAIN_XML_DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
 
 /** Throws if a read fails. */
-export function domainFiles(socket: string = DEFAULT_LIBVIRT_SOCKET): readonly DomainFile[] {
-  const root = rootOf(socket);
+export function listDomainDiskFiles(
+  socket: string = DEFAULT_LIBVIRT_SOCKET,
+): readonly DomainFile[] {
+  const root = libvirtRootOf(socket);
   const pools = readPools(HOST_FILES, root);
-  const paths = DIRECTORIES.flatMap((directory) =>
+  const paths = DOMAIN_XML_DIRECTORIES.flatMap((directory) =>
     (readOrNull(() => readdirSync(root + directory)) ?? []).map(
       (name) => `${root}${directory}/${name}`,
     ),
@@ -31,7 +33,7 @@ export function domainFiles(socket: string = DEFAULT_LIBVIRT_SOCKET): readonly D
   return paths
     .filter((path) => path.endsWith('.xml'))
     .flatMap((path) => {
-      const text = textOrThrow(path).trim();
+      const text = readTextIfPresent(path).trim();
       // libvirt too ignores a file that it cannot parse.
       const parsed = outcomeOf(() => parseXml(text));
       if (!parsed.ok) return [];

@@ -11,7 +11,7 @@
 export const SHARED_PATHS_DIRECTORY = 'shared';
 
 /** Shell functions. They use `$pipes`, `$uuid` and `$protected`, and read the rest of the domain's XML. */
-export const OWNER_FUNCTIONS: string = String.raw`# The NVRAM and the top image of each disk. libvirt leaves read-only and shareable disks alone.
+export const IMAGE_OWNER_SHELL_FUNCTIONS: string = String.raw`# The NVRAM and the top image of each disk. libvirt leaves read-only and shareable disks alone.
 written_files() {
   sed -n -E "
     s/^    <nvram[^>]*>(.+)<\/nvram>/\1/p

@@ -2,28 +2,28 @@
  * The program that libvirt runs for each step in the life of every domain. It is a shell script
  * that talks through named pipes, because a migration waits for it and Node starts too slowly.
  */
-import { MIGRATION_ELEMENT } from '../../../protocols/libvirt/hook.ts';
+import { MIGRATION_ID_ELEMENT } from '../../../protocols/libvirt/hook.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { OWNER_FUNCTIONS } from './hook-owners.ts';
+import { IMAGE_OWNER_SHELL_FUNCTIONS } from './hook-owners.ts';
 
-export const UUID: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+export const UUID_PATTERN: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export const QUESTIONS_PIPE_NAME = 'questions';
-export const ALLOW = 'allow';
+export const ALLOW_ANSWER = 'allow';
 /** Longer than the agent needs to find that it has no quorum. */
 const ANSWER_TIMEOUT_S = 30;
 
 /** `directory` holds the pipes. Each question is one line: `PID UUID MIGRATION NAME`. */
-export function hookProgram(directory: string, uuids: readonly string[]): string {
+export function renderHookScript(directory: string, uuids: readonly string[]): string {
   return `#!/bin/sh
 # Written by the dwcp agent, which overwrites any change. It keeps libvirt from starting a second
 # copy of these domains of the cluster, and from giving their shared images to root. It leaves
 # all other domains alone.
 managed='
-${uuids.filter((uuid) => UUID.test(uuid)).join('\n')}
+${uuids.filter((uuid) => UUID_PATTERN.test(uuid)).join('\n')}
 '
 pipes=${shellQuote(directory)}
 
-${OWNER_FUNCTIONS}
+${IMAGE_OWNER_SHELL_FUNCTIONS}
 
 # Every start and incoming migration passes "prepare". Failing "reconnect" would kill a running VM.
 case $2 in prepare | migrate | stopped | release) ;; *) exit 0 ;; esac
@@ -31,7 +31,7 @@ PATH=/usr/bin:/bin uuid= migration=- answer=
 while IFS= read -r line; do
   case $line in
     '  <uuid>'*) [ "$uuid" ] || { uuid=\${line#*>}; uuid=\${uuid%<*}; } ;;
-    *'</${MIGRATION_ELEMENT}>'*) migration=\${line%%</${MIGRATION_ELEMENT}>*}; migration=\${migration##*>} ;;
+    *'</${MIGRATION_ID_ELEMENT}>'*) migration=\${line%%</${MIGRATION_ID_ELEMENT}>*}; migration=\${migration##*>} ;;
     '  <os'[' >']* | '  <devices>') break ;;
   esac
 done
@@ -57,7 +57,7 @@ if mkfifo -m 600 "$pipes/$$" 2>/dev/null; then
     answer=$(timeout ${ANSWER_TIMEOUT_S} head -n 1 <&3)
   rm -f "$pipes/$$"
 fi
-[ "$answer" = ${ALLOW} ] && exit 0
+[ "$answer" = ${ALLOW_ANSWER} ] && exit 0
 printf 'dwcp: %s\\n' "\${answer:-the agent does not answer, so \\"$1\\" may be running on another host. Start the agent. If dwcp was removed and the domain runs nowhere else, delete $0.}" >&2
 exit 1
 `;
@@ -65,5 +65,5 @@ exit 1
 
 /** The UUIDs in an installed program. */
 export function parseGuardedUuids(program: string): readonly string[] {
-  return program.split('\n').filter((line) => UUID.test(line));
+  return program.split('\n').filter((line) => UUID_PATTERN.test(line));
 }

@@ -5,27 +5,32 @@ import { Socket } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { DomainHook, HookQuestion } from '../../../ports/domains.ts';
+import type { DomainHook, DomainStartQuery } from '../../../ports/domains.ts';
 import type { LibvirtConnection, LibvirtDaemon } from '../../../ports/libvirt/daemon.ts';
 import type { HookState } from '../../../ports/libvirt/host.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
-import { textOrThrow } from '../../vmm/find-process.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
+import { readTextIfPresent } from '../../vmm/find-process.ts';
 import { SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
-import { ALLOW, hookProgram, parseGuardedUuids, QUESTIONS_PIPE_NAME } from './hook-program.ts';
-import { daemonPids, isInstalled, rootOf } from './installation.ts';
+import {
+  ALLOW_ANSWER,
+  parseGuardedUuids,
+  QUESTIONS_PIPE_NAME,
+  renderHookScript,
+} from './hook-program.ts';
+import { daemonPids, isInstalled, libvirtRootOf } from './installation.ts';
 
-type Answer = (question: HookQuestion, done: Completion<void>) => void;
+type HookQuestionHandler = (question: DomainStartQuery, done: Completion<void>) => void;
 
 const { O_RDWR, O_WRONLY, O_NONBLOCK, S_IXUSR } = fs.constants;
 const DAEMON_TIMEOUT_MS = 10_000;
 
 export function hookFileOf(socket: string): string {
-  return `${rootOf(socket)}/etc/libvirt/hooks/qemu.d/dwcp`;
+  return `${libvirtRootOf(socket)}/etc/libvirt/hooks/qemu.d/dwcp`;
 }
 
 /** The UUIDs that the hook should have. A deleted hook is restored from them, without a quorum. */
-export function guardedFileOf(dataDir: string): string {
+export function guardedUuidsFileOf(dataDir: string): string {
   return resolve(dataDir, 'hook', 'guarded');
 }
 
@@ -33,32 +38,34 @@ export class RealHook implements DomainHook, HookState {
   problem: DwcpError | null = null;
   readonly #socket: string;
   readonly #daemon: LibvirtDaemon;
-  readonly #file: string;
-  readonly #pipes: string;
-  readonly #guardedFile: string;
-  #answer: Answer | null = null;
-  #questions: Socket | null = null;
+  readonly #hookFile: string;
+  readonly #pipeDirectory: string;
+  readonly #guardedUuidsFile: string;
+  #questionHandler: HookQuestionHandler | null = null;
+  #questionPipe: Socket | null = null;
   #pendingReload: Promise<void> | null = null;
 
   constructor(socket: string, dataDir: string, daemon: LibvirtDaemon) {
     this.#socket = socket;
     this.#daemon = daemon;
-    this.#file = hookFileOf(socket);
-    this.#pipes = resolve(dataDir, 'hook');
-    this.#guardedFile = guardedFileOf(dataDir);
+    this.#hookFile = hookFileOf(socket);
+    this.#pipeDirectory = resolve(dataDir, 'hook');
+    this.#guardedUuidsFile = guardedUuidsFileOf(dataDir);
   }
 
   guarded(): readonly string[] {
-    return parseGuardedUuids(textOrThrow(this.#isOurs() ? this.#file : this.#guardedFile));
+    return parseGuardedUuids(
+      readTextIfPresent(this.#isOurs() ? this.#hookFile : this.#guardedUuidsFile),
+    );
   }
 
   guard(uuids: readonly string[], done: Completion<void>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       try {
         if (isInstalled(this.#socket) || this.#isOurs()) await this.#install(uuids);
         this.problem = null;
       } catch (cause) {
-        const what = `cannot install libvirt's hook ${this.#file}: ${(cause as Error).message}`;
+        const what = `cannot install libvirt's hook ${this.#hookFile}: ${(cause as Error).message}`;
         const hint = 'Run the agent as root on every host with libvirt. See: dwcp doctor --libvirt';
         this.problem = new DwcpError('ERR_DWCP_STORAGE', what, { hint, cause });
         throw this.problem;
@@ -66,63 +73,66 @@ export class RealHook implements DomainHook, HookState {
     }, done);
   }
 
-  keepOwners(uuid: string, places: readonly string[]): void {
-    const file = join(this.#pipes, SHARED_PATHS_DIRECTORY, uuid);
-    const text = places.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
-    if (textOrThrow(file) === text) return;
+  preserveImageOwners(uuid: string, sharedPaths: readonly string[]): void {
+    const file = join(this.#pipeDirectory, SHARED_PATHS_DIRECTORY, uuid);
+    const text = sharedPaths.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
+    if (readTextIfPresent(file) === text) return;
     fs.mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
     fs.writeFileSync(`${file}.new`, text);
     fs.renameSync(`${file}.new`, file);
   }
 
-  serve(answer: Answer): () => void {
-    this.#answer = answer;
+  serve(answer: HookQuestionHandler): () => void {
+    this.#questionHandler = answer;
     const uuids = this.guarded();
     if (uuids.length > 0 || this.#isOurs()) this.guard(uuids, () => {});
     return () => {
-      this.#answer = null;
-      this.#questions?.destroy();
+      this.#questionHandler = null;
+      this.#questionPipe?.destroy();
     };
   }
 
   /** Another agent on this machine may have installed the hook, with its own pipes. */
   #isOurs(): boolean {
-    const program = textOrThrow(this.#file);
-    return program.includes(`pipes='${this.#pipes.replaceAll("'", "'\\''")}'\n`);
+    const program = readTextIfPresent(this.#hookFile);
+    return program.includes(`pipes='${this.#pipeDirectory.replaceAll("'", "'\\''")}'\n`);
   }
 
   async #install(uuids: readonly string[]): Promise<void> {
-    fs.mkdirSync(this.#pipes, { recursive: true, mode: 0o700 });
+    fs.mkdirSync(this.#pipeDirectory, { recursive: true, mode: 0o700 });
     this.#listen();
     // libvirt ignores a hook that is not executable.
-    const mode = fs.statSync(this.#file, { throwIfNoEntry: false })?.mode ?? 0;
-    const before = mode & S_IXUSR ? textOrThrow(this.#file) : '';
-    const program = hookProgram(this.#pipes, uuids);
-    const reloaded = join(this.#pipes, 'reloaded');
-    if (before === '') fs.rmSync(reloaded, { force: true });
-    if (before !== program) {
+    const mode = fs.statSync(this.#hookFile, { throwIfNoEntry: false })?.mode ?? 0;
+    const installedProgram = mode & S_IXUSR ? readTextIfPresent(this.#hookFile) : '';
+    const program = renderHookScript(this.#pipeDirectory, uuids);
+    const reloadMarkerFile = join(this.#pipeDirectory, 'reloaded');
+    if (installedProgram === '') fs.rmSync(reloadMarkerFile, { force: true });
+    if (installedProgram !== program) {
       this.#write(program);
       const guardedUuids = new Set(uuids);
-      for (const released of parseGuardedUuids(before).filter((uuid) => !guardedUuids.has(uuid)))
-        fs.rmSync(join(this.#pipes, SHARED_PATHS_DIRECTORY, released), { force: true });
+      for (const releasedUuid of parseGuardedUuids(installedProgram).filter(
+        (uuid) => !guardedUuids.has(uuid),
+      ))
+        fs.rmSync(join(this.#pipeDirectory, SHARED_PATHS_DIRECTORY, releasedUuid), { force: true });
     }
     // After the hook, which must guard its domains even if the data directory is full.
     const list = uuids.join('\n');
-    if (textOrThrow(this.#guardedFile) !== list) fs.writeFileSync(this.#guardedFile, list);
+    if (readTextIfPresent(this.#guardedUuidsFile) !== list)
+      fs.writeFileSync(this.#guardedUuidsFile, list);
     // The file makes up for a crash between the first installation and the reload.
-    if (fs.existsSync(reloaded)) return;
+    if (fs.existsSync(reloadMarkerFile)) return;
     if (daemonPids(this.#socket).length > 0)
       await Promise.race([this.#reload(), rejectAfterDaemonTimeout()]);
-    fs.writeFileSync(reloaded, '');
+    fs.writeFileSync(reloadMarkerFile, '');
   }
 
   #write(program: string): void {
-    const directory = dirname(this.#file);
+    const directory = dirname(this.#hookFile);
     // libvirt would run a half-written file in the hook's own directory.
-    const draft = join(directory, '..', '.dwcp');
+    const temporaryFile = join(directory, '..', '.dwcp');
     fs.mkdirSync(directory, { recursive: true });
-    fs.writeFileSync(draft, program, { mode: 0o755, flush: true });
-    fs.renameSync(draft, this.#file);
+    fs.writeFileSync(temporaryFile, program, { mode: 0o755, flush: true });
+    fs.renameSync(temporaryFile, this.#hookFile);
     const descriptor = fs.openSync(directory, 'r');
     fs.fsyncSync(descriptor);
     fs.closeSync(descriptor);
@@ -145,13 +155,13 @@ export class RealHook implements DomainHook, HookState {
   }
 
   #listen(): void {
-    if (this.#questions !== null || this.#answer === null) return;
-    const path = join(this.#pipes, QUESTIONS_PIPE_NAME);
+    if (this.#questionPipe !== null || this.#questionHandler === null) return;
+    const path = join(this.#pipeDirectory, QUESTIONS_PIPE_NAME);
     if (!fs.existsSync(path)) execFileSync('mkfifo', ['-m', '600', path]);
     // Opened for writing too, so that the pipe does not end with each hook.
     const fd = fs.openSync(path, O_RDWR | O_NONBLOCK);
-    this.#questions = new Socket({ fd, writable: false }).unref();
-    createInterface({ input: this.#questions }).on('line', (line) => this.#onLine(line));
+    this.#questionPipe = new Socket({ fd, writable: false }).unref();
+    createInterface({ input: this.#questionPipe }).on('line', (line) => this.#onLine(line));
   }
 
   #onLine(line: string): void {
@@ -160,12 +170,12 @@ export class RealHook implements DomainHook, HookState {
     let fd: number;
     try {
       // Opened now, so that a late answer cannot reach a later hook with the same pid.
-      fd = fs.openSync(join(this.#pipes, pid), O_WRONLY | O_NONBLOCK);
+      fd = fs.openSync(join(this.#pipeDirectory, pid), O_WRONLY | O_NONBLOCK);
     } catch {
       return; // The hook has given up.
     }
     const migrationId = migration === '-' ? null : (migration ?? null);
-    this.#answer?.({ name, uuid, migrationId }, (outcome) => {
+    this.#questionHandler?.({ name, uuid, migrationId }, (outcome) => {
       fs.write(fd, `${formatAnswerLine(outcome)}\n`, () => fs.close(fd, () => {}));
     });
   }
@@ -177,7 +187,7 @@ async function rejectAfterDaemonTimeout(): Promise<never> {
 }
 
 function formatAnswerLine(outcome: Outcome<void>): string {
-  if (outcome.ok) return ALLOW;
+  if (outcome.ok) return ALLOW_ANSWER;
   const { message, hint } = outcome.error;
   return `${message}. ${hint ?? ''}`.replaceAll('\n', ' ');
 }

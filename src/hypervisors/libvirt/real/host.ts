@@ -7,7 +7,7 @@ import {
   type ProcessId,
 } from '../../../ports/libvirt/daemon.ts';
 import type { DomainHost, HostProcess } from '../../../ports/libvirt/host.ts';
-import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
+import { DEFAULT_DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { attempt } from '../../../util/steps.ts';
 import { HOST_RECORDS } from '../../host-records.ts';
@@ -15,19 +15,19 @@ import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-co
 import { watchProgress } from '../../process-progress.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
-import { textOf } from '../../vmm/find-process.ts';
+import { readTextOrEmpty } from '../../vmm/find-process.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { openDomainRecords } from '../domain-records.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
-import { rootOf } from './installation.ts';
+import { libvirtRootOf } from './installation.ts';
 import { findKeepers, keeperLabel } from './keeper.ts';
 import { realFindUnmet } from './needs.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { findQemu } from './running-domains.ts';
-import { snapshotsIn } from './snapshots.ts';
+import { openSnapshotStore } from './snapshots.ts';
 import { realStreams } from './streams.ts';
 import { realSwitchPorts } from './switch-ports.ts';
 
@@ -39,7 +39,12 @@ export interface RealHostOptions extends QemuSettings {
 }
 
 export function realDomainHost(options: RealHostOptions): DomainHost & { readonly hook: RealHook } {
-  const { dataDir, libvirt, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
+  const {
+    dataDir,
+    libvirt,
+    qemu = DEFAULT_QEMU,
+    directUnderKvm = DEFAULT_DIRECT_UNDER_KVM,
+  } = options;
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   const runDirectory = dirname(socket);
   const daemon = libvirtDaemon(socket);
@@ -48,12 +53,12 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     daemon,
     hook: new RealHook(socket, dataDir, daemon),
     notes: openDomainRecords(HOST_RECORDS, join(dataDir, 'domains')),
-    snapshots: snapshotsIn(join(dataDir, 'domains')),
-    switchPorts: realSwitchPorts(rootOf(socket)),
+    snapshots: openSnapshotStore(join(dataDir, 'domains')),
+    switchPorts: realSwitchPorts(libvirtRootOf(socket)),
     streams: realStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
-    findUnmet: realFindUnmet(socket),
+    findUnmetNeeds: realFindUnmet(socket),
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
     watchStart: (name, onProgress) => {
@@ -77,8 +82,8 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
     storage: processStorage(id),
     isAlive: () => isAlive(id),
     isFrozen: () => allThreadsStopped(id),
-    isAskedToEnd: () => {
-      const pending = /^ShdPnd:\s+([0-9a-f]+)$/m.exec(textOf(`/proc/${pid}/status`))?.[1];
+    hasPendingSigterm: () => {
+      const pending = /^ShdPnd:\s+([0-9a-f]+)$/m.exec(readTextOrEmpty(`/proc/${pid}/status`))?.[1];
       return pending === undefined || (BigInt(`0x${pending}`) & SIGTERM_BIT) !== 0n;
     },
     freeze: (done) => freeze(id, done),

@@ -5,12 +5,12 @@ import type { Socket } from 'node:net';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { identifyProcess } from '../../process-control.ts';
-import { allPids, textOrThrow } from '../../vmm/find-process.ts';
+import { allPids, readTextIfPresent } from '../../vmm/find-process.ts';
 
 /** The field `starttime` of /proc/PID/stat, counted from the one after the command's name. */
 const START_TICKS_FIELD_INDEX = 19;
 /** The environment variable that holds a keeper's label. */
-const LABEL = 'DWCP_KEEPER_OF';
+const LABEL_ENV_VARIABLE = 'DWCP_KEEPER_OF';
 
 /** Agents in several mount namespaces may use one path, so the directory's inode tells them apart. */
 export function keeperLabel(dataDir: string, domain: string): string {
@@ -21,8 +21,10 @@ export function keeperLabel(dataDir: string, domain: string): string {
 export function findKeepers(label: string): readonly ProcessId[] {
   const isKeeper = (pid: number): boolean =>
     // The name comes first, because reading the environment of a process that hangs may block.
-    textOrThrow(`/proc/${pid}/comm`) === 'sleep\n' &&
-    textOrThrow(`/proc/${pid}/environ`).split('\0').includes(`${LABEL}=${label}`);
+    readTextIfPresent(`/proc/${pid}/comm`) === 'sleep\n' &&
+    readTextIfPresent(`/proc/${pid}/environ`)
+      .split('\0')
+      .includes(`${LABEL_ENV_VARIABLE}=${label}`);
   return allPids()
     .filter(isKeeper)
     .flatMap((pid) => identifyProcess(pid) ?? []);
@@ -40,7 +42,7 @@ export function startKeeper(socket: Socket, label: string, done: Completion<Proc
       // Names it in `ps`. A program that serves several commands goes by the last part.
       argv0: 'dwcp-keeper/sleep',
       stdio: ['ignore', 'ignore', 'ignore', fd],
-      env: { ...process.env, [LABEL]: label },
+      env: { ...process.env, [LABEL_ENV_VARIABLE]: label },
       cwd: '/',
       detached: true,
     });

@@ -4,12 +4,12 @@ import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
 import { writtenFiles } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { pathExists } from '../../failed-reads.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';
-import { hasSocket, rootOf } from './installation.ts';
+import { hasSocket, libvirtRootOf } from './installation.ts';
 import { RealOverlaySearch, refuseUnknownOverlays } from './overlays.ts';
 import { activeDomains } from './running-domains.ts';
 
@@ -31,12 +31,13 @@ export function realLocalLibvirt(
   return new HostLibvirt({
     ...driver,
     isPresent: () => hasLibvirt(libvirt),
-    isSaved: (name) => pathExists(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
-    wasActive: (name) => pathExists(`${rootOf(socket)}/run/libvirt/qemu/${name}.xml`),
-    activeDomains: (paths, done) => complete(() => activeDomains(socket, paths), done),
+    isSaved: (name) =>
+      pathExists(`${libvirtRootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
+    wasActive: (name) => pathExists(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`),
+    activeDomains: (paths, done) => completeFromPromise(() => activeDomains(socket, paths), done),
     overlays: new RealOverlaySearch(),
     checkFiles: (name, spec, done) =>
-      complete(async () => {
+      completeFromPromise(async () => {
         refuseStaleDisks(ImageRecords.strict(dataDir).checked(name), parseXml(spec.xml));
         await refuseUnknownOverlays(
           name,

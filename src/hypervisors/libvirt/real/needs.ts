@@ -2,24 +2,24 @@
 import { access, constants, readdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type {
-  FindUnmet,
+  FindUnmetNeeds,
   HostNeed,
   LibvirtNeed,
   Need,
   UnmetNeed,
 } from '../../../ports/vmm/needs.ts';
-import { QEMU_USER } from '../../../protocols/libvirt/needs.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
-import { textOf } from '../../vmm/find-process.ts';
-import { findUnmetNeeds, isHostNeed, unmetByHost } from '../../vmm/host/needs.ts';
+import { QEMU_USER_PLACEHOLDER } from '../../../protocols/libvirt/needs.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
+import { readTextOrEmpty } from '../../vmm/find-process.ts';
+import { findUnmetHostNeeds, findUnmetNeeds, isHostNeed } from '../../vmm/host/needs.ts';
 import { openChannel } from './daemon.ts';
 import { hookFileOf } from './hook.ts';
-import { rootOf } from './installation.ts';
+import { libvirtRootOf } from './installation.ts';
 import { LibvirtResources } from './resources.ts';
 
-export function realFindUnmet(socket: string): FindUnmet {
+export function realFindUnmet(socket: string): FindUnmetNeeds {
   return (needs, done) =>
-    complete(async () => {
+    completeFromPromise(async () => {
       const libvirt = await toPromise<LibvirtResources>((opened) =>
         openChannel(socket, (channel) => new LibvirtResources(channel), opened),
       );
@@ -35,28 +35,32 @@ async function findUnmet(
   const libvirtNeeds = needs.filter((need): need is LibvirtNeed => !isHostNeed(need));
   const unmet = await findUnmetNeeds(libvirtNeeds, (need) => libvirt.find(need));
   // A libvirt in a container has other files and interfaces than the agent.
-  if (rootOf(socket) !== '') return unmet;
-  const unmetHostNeeds = await unmetByHost([
-    ...(await withQemuUser(needs.filter(isHostNeed), libvirt)),
-    ...libvirt.bridges,
+  if (libvirtRootOf(socket) !== '') return unmet;
+  const unmetHostNeeds = await findUnmetHostNeeds([
+    ...(await resolveQemuWriterIds(needs.filter(isHostNeed), libvirt)),
+    ...libvirt.bridgeNeeds,
   ]);
-  const isUncertain = unmetHostNeeds.length > 0 && (await hasSiteHook(socket));
+  const isUncertain = unmetHostNeeds.length > 0 && (await hasOtherQemuHook(socket));
   return [...unmet, ...unmetHostNeeds.map((each) => ({ ...each, isUncertain }))];
 }
 
-async function withQemuUser(
+async function resolveQemuWriterIds(
   needs: readonly HostNeed[],
   libvirt: LibvirtResources,
 ): Promise<readonly HostNeed[]> {
-  const isWritten = (need: HostNeed): boolean => need.kind === 'file' && need.writer === QEMU_USER;
+  const isWrittenByQemu = (need: HostNeed): boolean =>
+    need.kind === 'file' && need.writer === QEMU_USER_PLACEHOLDER;
   // By default libvirt itself gives the images to that user.
-  const keepsOwners = /^\s*dynamic_ownership\s*=\s*0/m.test(textOf('/etc/libvirt/qemu.conf'));
-  const writer = keepsOwners && needs.some(isWritten) ? await libvirt.qemuIds() : undefined;
-  return needs.map((need) => (isWritten(need) ? { ...need, writer } : need));
+  const isDynamicOwnershipOff = /^\s*dynamic_ownership\s*=\s*0/m.test(
+    readTextOrEmpty('/etc/libvirt/qemu.conf'),
+  );
+  const writer =
+    isDynamicOwnershipOff && needs.some(isWrittenByQemu) ? await libvirt.qemuIds() : undefined;
+  return needs.map((need) => (isWrittenByQemu(need) ? { ...need, writer } : need));
 }
 
 /** Sites use hooks to activate volumes and to create bridges just before QEMU starts. */
-async function hasSiteHook(socket: string): Promise<boolean> {
+async function hasOtherQemuHook(socket: string): Promise<boolean> {
   const hookFile = hookFileOf(socket);
   const directory = dirname(hookFile);
   for (const name of ['../qemu', ...(await readdir(directory).catch(() => []))]) {

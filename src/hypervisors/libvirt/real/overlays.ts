@@ -7,44 +7,45 @@ import { stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
 import { staleDomainError } from '../../../protocols/vms/domains/boot.ts';
-import { nullUnlessFailed } from '../../failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
 import {
-  directoriesOf,
+  type BackingFileByOverlay,
+  diskDirectoriesOf,
   findNewerOverlayAmong,
-  type Listing,
-  listImages,
+  listOverlays,
 } from '../../vmm/disks/images/overlays.ts';
 import type { OverlaySearch } from '../local-libvirt.ts';
 
 /** QEMU flushes a disk once more after libvirt has created the overlay. */
-const SLACK_MS = 60_000;
+const OVERLAY_MTIME_SLACK_MS = 60_000;
 /** Bounds a definition in the log. The newest are kept. */
 const OVERLAYS_MAX = 64;
 /** A directory's time does not change when a header in it is written. */
-const LISTING_VALID_MS = 60_000;
-const CREATION_MS = 3_000;
+const LISTING_CACHE_TTL_MS = 60_000;
+const IMAGE_CREATION_GRACE_MS = 3_000;
 
 export async function refuseUnknownOverlays(
   vm: string,
   disks: readonly string[],
-  unused: readonly DomainOverlay[] = [],
+  unusedOverlays: readonly DomainOverlay[] = [],
   declared: readonly string[] = [],
 ): Promise<void> {
-  const directories = await directoriesOf(declared);
+  const directories = await diskDirectoriesOf(declared);
   for (const disk of disks) {
     const refuse = (file: string): never => {
       const what = `${file} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`;
       throw staleDomainError(vm, what);
     };
-    for (const { file, modifiedMs } of await overlaysOn(disk, listImages)) {
+    for (const { file, modifiedMs } of await findOverlaysOf(disk, listOverlays)) {
       // A backup tool may use one name every night, so the name alone proves nothing.
-      if (unused.some((known) => known.file === file && known.modifiedMs === modifiedMs)) continue;
+      if (unusedOverlays.some((known) => known.file === file && known.modifiedMs === modifiedMs))
+        continue;
       refuse(file);
     }
-    // `unused` covers only the disk's own directory, so elsewhere only later writes count.
+    // `unusedOverlays` covers only the disk's own directory, so elsewhere only later writes count.
     const others = directories.filter((directory) => directory !== dirname(resolve(disk)));
-    const elsewhere = await findNewerOverlayAmong(others, disk);
-    if (elsewhere !== null) refuse(elsewhere);
+    const overlayElsewhere = await findNewerOverlayAmong(others, disk);
+    if (overlayElsewhere !== null) refuse(overlayElsewhere);
   }
 }
 
@@ -52,11 +53,14 @@ export async function refuseUnknownOverlays(
 export class RealOverlaySearch implements OverlaySearch {
   readonly #overlaysByVm = new Map<string, readonly DomainOverlay[]>();
   readonly #pendingSearches = new Map<string, readonly string[]>();
-  readonly #listings = new Map<string, { readonly modifiedMs: number; readonly images: Listing }>();
-  #listedAtMs = 0;
+  readonly #listingsByDirectory = new Map<
+    string,
+    { readonly modifiedMs: number; readonly images: BackingFileByOverlay }
+  >();
+  #listingsClearedAtMs = 0;
   #isSearching = false;
 
-  found(name: string): readonly DomainOverlay[] | undefined {
+  lastFoundOverlays(name: string): readonly DomainOverlay[] | undefined {
     return this.#overlaysByVm.get(name);
   }
 
@@ -78,39 +82,40 @@ export class RealOverlaySearch implements OverlaySearch {
 
   async #overlaysOn(disks: readonly string[]): Promise<readonly DomainOverlay[]> {
     const found: DomainOverlay[] = [];
-    for (const disk of disks) found.push(...(await overlaysOn(disk, (path) => this.#list(path))));
+    for (const disk of disks)
+      found.push(...(await findOverlaysOf(disk, (path) => this.#list(path))));
     return found.sort((a, b) => b.modifiedMs - a.modifiedMs).slice(0, OVERLAYS_MAX);
   }
 
-  async #list(directory: string): Promise<Listing> {
-    if (performance.now() - this.#listedAtMs > LISTING_VALID_MS) {
-      this.#listings.clear();
-      this.#listedAtMs = performance.now();
+  async #list(directory: string): Promise<BackingFileByOverlay> {
+    if (performance.now() - this.#listingsClearedAtMs > LISTING_CACHE_TTL_MS) {
+      this.#listingsByDirectory.clear();
+      this.#listingsClearedAtMs = performance.now();
     }
     const { mtimeMs: modifiedMs } = await stat(directory);
-    const known = this.#listings.get(directory);
+    const known = this.#listingsByDirectory.get(directory);
     if (known?.modifiedMs === modifiedMs) return known.images;
     // An image that was just created may have no header yet.
-    const isSettled = Math.abs(Date.now() - modifiedMs) > CREATION_MS;
-    const images = await listImages(directory);
-    if (isSettled) this.#listings.set(directory, { modifiedMs, images });
+    const isSettled = Math.abs(Date.now() - modifiedMs) > IMAGE_CREATION_GRACE_MS;
+    const images = await listOverlays(directory);
+    if (isSettled) this.#listingsByDirectory.set(directory, { modifiedMs, images });
     return images;
   }
 }
 
 /** Leaves out the overlays that are clearly older than the disk's last write. */
-async function overlaysOn(
+async function findOverlaysOf(
   disk: string,
-  list: typeof listImages,
+  list: typeof listOverlays,
 ): Promise<readonly DomainOverlay[]> {
   const overlays: DomainOverlay[] = [];
-  const base = await stat(disk).catch(nullUnlessFailed);
-  if (!base?.isFile()) return overlays;
+  const diskStats = await stat(disk).catch(nullIfAbsentOrDenied);
+  if (!diskStats?.isFile()) return overlays;
   for (const [file, backing] of await list(dirname(disk))) {
     if (backing !== resolve(disk)) continue;
-    const top = await stat(file).catch(nullUnlessFailed);
-    if (top && top.mtimeMs >= base.mtimeMs - SLACK_MS)
-      overlays.push({ file, modifiedMs: top.mtimeMs });
+    const overlayStats = await stat(file).catch(nullIfAbsentOrDenied);
+    if (overlayStats && overlayStats.mtimeMs >= diskStats.mtimeMs - OVERLAY_MTIME_SLACK_MS)
+      overlays.push({ file, modifiedMs: overlayStats.mtimeMs });
   }
   return overlays;
 }

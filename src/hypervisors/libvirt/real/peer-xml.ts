@@ -8,26 +8,31 @@ import {
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DEFAULT_NETWORK, type QemuSettings } from '../../../ports/vmm/host.ts';
 import {
+  allowedDirectoriesFor,
   checkDomainXml,
-  checkServer,
-  directoriesFor,
+  checkServerAllowed,
 } from '../../../protocols/libvirt/allow/check.ts';
 import type { PathUse } from '../../../protocols/libvirt/allow/vocabulary.ts';
-import { fileOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
+import { sourceFileOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import {
   checkVolumePath,
   locateInPool,
   type PoolVolume,
-  volumeOf,
+  poolVolumeOf,
 } from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import { attributeAt, descendants, find, findAll, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readPools } from '../../libvirt-pools.ts';
-import { checkFiles, checkImage, checkPath, type PathPolicy } from '../../vmm/allowed-paths.ts';
-import { rootOf } from './installation.ts';
+import {
+  checkImageLinks,
+  checkPathAllowed,
+  type PathPolicy,
+  runFileChecks,
+} from '../../vmm/allowed-paths.ts';
+import { libvirtRootOf } from './installation.ts';
 
-const UNCHECK_DISKS = 'add "devices/disk" to libvirt.allow.unchecked';
+const SKIP_DISK_CHECK_HINT = 'add "devices/disk" to libvirt.allow.unchecked';
 
 export interface PeerXmlSettings extends Pick<QemuSettings, 'network'> {
   readonly libvirt?: LibvirtSettings | undefined;
@@ -39,42 +44,43 @@ export function peerXmlCheck({
   network,
 }: PeerXmlSettings): (domain: XmlElement, id?: DomainId) => void {
   const policy = { ...libvirt.allow, networks: network?.allow ?? DEFAULT_NETWORK.allow };
-  const root = rootOf(libvirt.socket ?? DEFAULT_LIBVIRT_SOCKET);
+  const root = libvirtRootOf(libvirt.socket ?? DEFAULT_LIBVIRT_SOCKET);
 
-  const pathsFor = (vm: string, use: PathUse = 'image'): PathPolicy => ({
+  const pathPolicyFor = (vm: string, use: PathUse = 'image'): PathPolicy => ({
     vm,
-    key: 'libvirt.allow.paths',
-    directories: directoriesFor(use, policy),
-    override: UNCHECK_DISKS,
+    settingKey: 'libvirt.allow.paths',
+    directories: allowedDirectoriesFor(use, policy),
+    overrideHint: SKIP_DISK_CHECK_HINT,
   });
 
   /** Returns the volume's path on this host, or null for a network disk. */
   const checkVolume = (vm: string, volume: PoolVolume): string | null => {
     const pool = readPools(HOST_FILES, root).find(({ name }) => name === volume.pool);
-    if (!pool?.type) throw unknownPool(vm, volume);
-    const place = locateInPool(volume, [pool]);
+    if (!pool?.type) throw unknownPoolError(vm, volume);
+    const location = locateInPool(volume, [pool]);
     // The connection to libvirt confirms the path of a LUN.
-    if (place === null) return volume.file ?? `${pool.path}/${volume.name}`;
-    if ('file' in place) {
-      checkVolumePath(volume, place.file);
-      return place.file;
+    if (location === null) return volume.file ?? `${pool.path}/${volume.name}`;
+    if ('file' in location) {
+      checkVolumePath(volume, location.file);
+      return location.file;
     }
-    for (const server of pool.servers) checkServer(vm, server, policy);
+    for (const server of pool.servers) checkServerAllowed(vm, server, policy);
     return null;
   };
 
   const checkLayer = (vm: string, layer: XmlElement): void => {
-    const volume = volumeOf(layer);
-    const path = volume === null ? fileOf(layer) : checkVolume(vm, volume);
+    const volume = poolVolumeOf(layer);
+    const path = volume === null ? sourceFileOf(layer) : checkVolume(vm, volume);
     if (path === null) return;
-    checkPath(path, pathsFor(vm));
+    checkPathAllowed(path, pathPolicyFor(vm));
     // A raw image starts with whatever its guest wrote there.
     const format =
       layer.name === 'disk'
         ? (attributeAt(layer, 'driver', 'type') ?? 'raw')
         : attributeAt(layer, 'format', 'type');
     // libvirt reads the rest of a chain from the headers, unless the XML goes on or ends it.
-    if (format !== 'raw') checkImage(path, pathsFor(vm), find(layer, 'backingStore') === undefined);
+    if (format !== 'raw')
+      checkImageLinks(path, pathPolicyFor(vm), find(layer, 'backingStore') === undefined);
   };
 
   return (domain, id = idOf(domain)) => {
@@ -83,12 +89,12 @@ export function peerXmlCheck({
     const layers = disks
       .flatMap(descendants)
       .filter(({ name }) => /^(?:disk|backingStore)$/.test(name));
-    checkFiles(id.name, () => {
-      for (const { path, use } of paths) checkPath(path, pathsFor(id.name, use));
+    runFileChecks(id.name, () => {
+      for (const { path, use } of paths) checkPathAllowed(path, pathPolicyFor(id.name, use));
       // NVRAM and firmware can be qcow2 too.
       for (const { path, use } of paths) {
         if (use === 'nvram' || use === 'firmware' || path === textAt(domain, 'os/loader'))
-          checkImage(path, pathsFor(id.name), true);
+          checkImageLinks(path, pathPolicyFor(id.name), true);
       }
       for (const layer of layers) checkLayer(id.name, layer);
     });
@@ -99,7 +105,7 @@ function idOf(domain: XmlElement): DomainId {
   return { name: textAt(domain, 'name') ?? '', uuid: textAt(domain, 'uuid') ?? '' };
 }
 
-function unknownPool(vm: string, { pool, name }: PoolVolume): DwcpError {
+function unknownPoolError(vm: string, { pool, name }: PoolVolume): DwcpError {
   const what = `"${vm}" needs volume "${name}" of the pool "${pool}", but this host has no such pool`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Define the pool there as on the host that has the VM, with "virsh pool-define", and start it.',

@@ -9,13 +9,13 @@ import {
   locateInPool,
   type Pool,
   type PoolVolume,
+  poolVolumesOf,
   type VolumeLocation,
-  volumesOf,
   withVolumeLocations,
 } from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import { formatXml, parseXml } from '../../../protocols/libvirt/xml.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 
 export interface PoolAccess {
   pools(): readonly Pool[];
@@ -25,10 +25,10 @@ export interface PoolAccess {
 }
 
 export function withPoolVolumes(libvirt: LibvirtConnection, access: PoolAccess): LibvirtConnection {
-  const afterFinding = (xml: string, fail: Completion<never>, next: () => void): void => {
-    if (!hasVolumes(xml)) return next();
-    complete(
-      () => findVolumes(xml, access),
+  const afterVolumeRefresh = (xml: string, fail: Completion<never>, next: () => void): void => {
+    if (!hasPoolVolumes(xml)) return next();
+    completeFromPromise(
+      () => refreshAndCheckVolumes(xml, access),
       (found) => (found.ok ? next() : fail(found)),
     );
   };
@@ -36,14 +36,14 @@ export function withPoolVolumes(libvirt: LibvirtConnection, access: PoolAccess):
     ...libvirt,
     xml: (id, flags, done) =>
       libvirt.xml(id, flags, (read) => {
-        if (read.ok && hasVolumes(read.value))
-          complete(() => resolveVolumeLocations(read.value, access), done);
+        if (read.ok && hasPoolVolumes(read.value))
+          completeFromPromise(() => resolveVolumeLocations(read.value, access), done);
         else done(read);
       }),
-    begin: (id, flags, done) =>
-      libvirt.begin(id, flags, (beginOutcome) => {
-        if (!beginOutcome.ok || !hasVolumes(beginOutcome.value.xml)) return done(beginOutcome);
-        complete(
+    beginMigration: (id, flags, done) =>
+      libvirt.beginMigration(id, flags, (beginOutcome) => {
+        if (!beginOutcome.ok || !hasPoolVolumes(beginOutcome.value.xml)) return done(beginOutcome);
+        completeFromPromise(
           async () => ({
             ...beginOutcome.value,
             xml: await resolveVolumeLocations(beginOutcome.value.xml, access),
@@ -51,15 +51,15 @@ export function withPoolVolumes(libvirt: LibvirtConnection, access: PoolAccess):
           done,
         );
       }),
-    define: (xml, done) => afterFinding(xml, done, () => libvirt.define(xml, done)),
-    prepare: (phase, done) =>
-      afterFinding(phase.parameters['destination_xml'] ?? '', done, () =>
-        libvirt.prepare(phase, done),
+    define: (xml, done) => afterVolumeRefresh(xml, done, () => libvirt.define(xml, done)),
+    prepareMigration: (phase, done) =>
+      afterVolumeRefresh(phase.parameters['destination_xml'] ?? '', done, () =>
+        libvirt.prepareMigration(phase, done),
       ),
   };
 }
 
-function hasVolumes(xml: string): boolean {
+function hasPoolVolumes(xml: string): boolean {
   return xml.includes(" type='volume'");
 }
 
@@ -69,7 +69,7 @@ async function resolveVolumeLocations(xml: string, access: PoolAccess): Promise<
   const pools = access.pools();
   const keyOf = ({ pool, name }: PoolVolume): string => `${pool}/${name}`;
   const luns = new Map<string, VolumeLocation>();
-  for (const volume of volumesOf(domain).filter((each) => locateInPool(each, pools) === null)) {
+  for (const volume of poolVolumesOf(domain).filter((each) => locateInPool(each, pools) === null)) {
     const file = await access.pathOf(volume).catch(() => null);
     if (file !== null) luns.set(keyOf(volume), { file });
   }
@@ -85,8 +85,8 @@ async function resolveVolumeLocations(xml: string, access: PoolAccess): Promise<
  * A pool lists a volume that another host or a migration created only after a refresh. If it is still
  * missing then, libvirt says so when it needs the volume.
  */
-async function findVolumes(xml: string, access: PoolAccess): Promise<void> {
-  for (const volume of volumesOf(parseXml(xml))) {
+async function refreshAndCheckVolumes(xml: string, access: PoolAccess): Promise<void> {
+  for (const volume of poolVolumesOf(parseXml(xml))) {
     const path = await access
       .pathOf(volume)
       .catch(() => access.refresh(volume.pool).then(() => access.pathOf(volume)))

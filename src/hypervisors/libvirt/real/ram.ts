@@ -6,33 +6,33 @@ import { openDeviceGate } from '../../../native.ts';
 import type { DeviceCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { passThrough } from '../../vmm/carrier.ts';
+import { passThroughCarrier } from '../../vmm/carrier.ts';
 import { thisTrackingHost, trackingProblem } from '../../vmm/direct/host-tracking.ts';
 import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
 import {
+  alwaysStreamsMemfd,
   compareById,
   destinationRam,
-  MEMFD,
+  MEMFD_BACKEND,
   type RamFile,
-  sendsMemfd,
   totalSizeBytes,
   trackRam,
 } from '../../vmm/direct/ram-files.ts';
-import { lastScanMs } from '../../vmm/direct/scan-time.ts';
-import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
-import { linkOf, textOf } from '../../vmm/find-process.ts';
+import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
+import { isPageTouchedBy } from '../../vmm/direct/touched-pages.ts';
+import { linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { HUGETLBFS } from '../../vmm/ram-arguments.ts';
-import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
+import { HUGETLBFS_MAGIC } from '../../vmm/ram-arguments.ts';
+import { inspectBackingDirectory, ramBackingPath, TMPFS_MAGIC } from './backing-directory.ts';
 
 /** The RAM backend's name in the name of its file: in libvirt's directory, on hugetlbfs, or a memfd. */
-const RAM_FILE = new RegExp(
-  `^(?:qemu_back_mem\\.|memfd:)?(?:_objects_)?([\\w-]+\\.ram|ram-node\\d+|(?:mem)?dimm\\d+|${MEMFD})(?:\\.\\w{6})?(?: \\(deleted\\))?$`,
+const RAM_FILE_NAME_PATTERN = new RegExp(
+  `^(?:qemu_back_mem\\.|memfd:)?(?:_objects_)?([\\w-]+\\.ram|ram-node\\d+|(?:mem)?dimm\\d+|${MEMFD_BACKEND})(?:\\.\\w{6})?(?: \\(deleted\\))?$`,
 );
 
 export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnderKvm'>): DomainRam {
@@ -45,26 +45,29 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
       const layout = ramFilesOutcome.value.map(({ id, sizeBytes }) => `${id}=${sizeBytes}`).join();
       return { layout, sizeBytes: totalSizeBytes(ramFilesOutcome.value) };
     },
-    obstacle(process, done) {
+    findDirectObstacle(process, done) {
       const ask = <T>(command: string, args = {}): Promise<T> =>
         toPromise<unknown>((answered) => process.execute(command, args, answered)) as Promise<T>;
       const { pid } = process.reference;
-      complete(async () => {
+      completeFromPromise(async () => {
         const files = ramFiles(pid);
-        const unfit = await unsuitableRamReason({ ask }, files);
-        return unfit ?? (await findDirectPathObstacle({ ask }, pid, { files }, directUnderKvm));
+        const unsuitableReason = await unsuitableRamReason({ ask }, files);
+        return (
+          unsuitableReason ??
+          (await findDirectPathObstacle({ ask }, pid, { files }, directUnderKvm))
+        );
       }, done);
     },
     track: (pid) => trackRam(pid, ramFiles(pid)),
-    lastScanMs,
+    lastScanMs: estimateFinalScanMs,
     map(pid) {
       const files = ramFiles(pid);
-      const isTouchedByQemu = (page: number): boolean => isTouchedBy(pid, files, page);
+      const isTouchedByQemu = (page: number): boolean => isPageTouchedBy(pid, files, page);
       return { ...destinationRam(files), isTouchedByQemu };
     },
     openCarrier,
-    isMerged: (pid) => isMerged(pid, textOf),
-    restrict(pid) {
+    hasKsmMergedPages: (pid) => hasKsmMergedPages(pid, readTextOrEmpty),
+    restrictRamFiles(pid) {
       // QEMU has its files open and never opens them again. Every other domain runs as the same user.
       for (const { path } of ramFiles(pid)) {
         chownSync(path, process.geteuid?.() ?? 0, -1);
@@ -73,16 +76,16 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
     },
     offer: () => ({
       ...settings,
-      canTrack: trackingProblem(thisTrackingHost) === null,
+      canTrackWrites: trackingProblem(thisTrackingHost) === null,
       freeMemoryBytes: freeMemoryBytes(),
-      directory: backingDirectory(backingPath(textOf)),
+      directory: inspectBackingDirectory(ramBackingPath(readTextOrEmpty)),
     }),
   };
 }
 
 function ramFiles(pid: number): readonly RamFile[] {
   const named = sharedFiles(pid).flatMap((file) => {
-    const id = RAM_FILE.exec(basename(linkOf(file.path)))?.[1];
+    const id = RAM_FILE_NAME_PATTERN.exec(basename(linkTargetOf(file.path)))?.[1];
     return id === undefined ? [] : [{ ...file, id }];
   });
   return named.sort(compareById);
@@ -93,24 +96,28 @@ async function unsuitableRamReason(
   files: readonly RamFile[],
 ): Promise<string | null> {
   const backends = await qmp.ask<readonly { share?: boolean; size: number }[]>('query-memdev');
-  const sizes = (all: readonly number[]): string => all.toSorted().join();
-  const isWhole = sizes(backends.map(({ size }) => size)) === sizes(files.map((f) => f.sizeBytes));
-  if (!isWhole || backends.some(({ share }) => share === false)) {
+  const sortedSizesKey = (all: readonly number[]): string => all.toSorted().join();
+  const coversAllBackends =
+    sortedSizesKey(backends.map(({ size }) => size)) ===
+    sortedSizesKey(files.map((f) => f.sizeBytes));
+  if (!coversAllBackends || backends.some(({ share }) => share === false)) {
     return 'only a part of its RAM is shared';
   }
-  if (files.some(({ path }) => ![TMPFS, HUGETLBFS].includes(statfsSync(path).type))) {
+  if (files.some(({ path }) => ![TMPFS_MAGIC, HUGETLBFS_MAGIC].includes(statfsSync(path).type))) {
     return 'its RAM is in a file on a disk; see "dwcp doctor --libvirt"';
   }
-  const memfds = files.filter(({ id }) => id === MEMFD).length;
-  if (memfds === 0) return null;
-  if (memfds > 1) return 'its RAM is in several memfds, which all have the same name';
-  return (await sendsMemfd(qmp)) ? 'its RAM is a memfd, which this QEMU always sends itself' : null;
+  const memfdCount = files.filter(({ id }) => id === MEMFD_BACKEND).length;
+  if (memfdCount === 0) return null;
+  if (memfdCount > 1) return 'its RAM is in several memfds, which all have the same name';
+  return (await alwaysStreamsMemfd(qmp))
+    ? 'its RAM is a memfd, which this QEMU always sends itself'
+    : null;
 }
 
 function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier {
   const { listenPath } = options;
   const onwardPath = `${listenPath}.c`;
-  const onward = passThrough({ ...options, listenPath: onwardPath }, setImmediate);
+  const onwardCarrier = passThroughCarrier({ ...options, listenPath: onwardPath }, setImmediate);
   let isReleased = false;
   const gate = attempt(() =>
     openDeviceGate({ listenPath, onwardPath }, ({ type, message }) => {
@@ -120,18 +127,18 @@ function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarri
     }),
   );
   if (!gate.ok) {
-    onward.close();
+    onwardCarrier.close();
     throw gate.error;
   }
   return {
-    ...onward,
+    ...onwardCarrier,
     release() {
       isReleased = true;
       gate.value.open();
     },
     close() {
       gate.value.close();
-      onward.close();
+      onwardCarrier.close();
     },
   };
 }
@@ -143,7 +150,7 @@ function streamRelayError(why: string): DwcpError {
 }
 
 /** Before Linux 5.19 there is no count for each process, so any merged page may be this QEMU's. */
-export function isMerged(pid: number, read: (path: string) => string): boolean {
+export function hasKsmMergedPages(pid: number, read: (path: string) => string): boolean {
   const merged = read(`/proc/${pid}/ksm_merging_pages`) || read('/sys/kernel/mm/ksm/pages_sharing');
   return Number(merged) > 0 || /^ksm_zero_pages [1-9]/m.test(read(`/proc/${pid}/ksm_stat`));
 }

@@ -6,8 +6,8 @@ import { attributeAt, findAll, parseXml, textAt } from '../../../protocols/libvi
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { toPromise } from '../../../util/promised.ts';
-import type { Finding } from '../../vmm/host/needs.ts';
-import { PROGRAM } from './daemon.ts';
+import type { NeedProblem } from '../../vmm/host/needs.ts';
+import { REMOTE_RPC_PROGRAM } from './daemon.ts';
 import type { RpcChannel } from './rpc.ts';
 import { int, optional, rawUuid, text, XdrReader } from './xdr.ts';
 
@@ -27,14 +27,14 @@ const PROCEDURES = {
   domainCapabilities: 342,
   compareCpu: 393,
 } as const;
-const ERRORS = { noSupport: 3, privateSecret: 65, unsupportedOperation: 84 } as const;
-const SECRET_USAGES: Readonly<Record<string, number>> = { passphrase: 1, ceph: 2, iscsi: 3 };
+const LIBVIRT_ERROR_CODES = { noSupport: 3, privateSecret: 65, unsupportedOperation: 84 } as const;
+const SECRET_USAGE_CODES: Readonly<Record<string, number>> = { passphrase: 1, ceph: 2, iscsi: 3 };
 const NO_FLAGS = int(0);
 const FAIL_IF_INCOMPATIBLE = int(1);
 
 export class LibvirtResources {
   /** The bridges of the networks that were found. libvirt calls a network active without its bridge. */
-  readonly bridges: HostNeed[] = [];
+  readonly bridgeNeeds: HostNeed[] = [];
   readonly #channel: RpcChannel;
 
   constructor(channel: RpcChannel) {
@@ -42,14 +42,14 @@ export class LibvirtResources {
   }
 
   /** Rejects if libvirtd gives no answer, which proves nothing about the need. */
-  async find(need: LibvirtNeed): Promise<Finding> {
+  async find(need: LibvirtNeed): Promise<NeedProblem> {
     const why = await this.#unmetReason(need).catch((error: unknown) => {
       if (error instanceof DwcpError && error.code === 'ERR_DWCP_GUEST_STATE')
         return `is not available (${error.message})`;
       throw error;
     });
     if (why === null) return null;
-    const [what, hint] = describe(need);
+    const [what, hint] = needLabelAndHint(need);
     return { problem: `the ${what} ${why}`, hint };
   }
 
@@ -61,7 +61,7 @@ export class LibvirtResources {
 
   close(): void {
     this.#channel.close({
-      program: PROGRAM,
+      program: REMOTE_RPC_PROGRAM,
       procedure: PROCEDURES.close,
       args: [],
       read: () => {},
@@ -81,7 +81,7 @@ export class LibvirtResources {
           'bridge',
           'name',
         );
-        if (name !== undefined) this.bridges.push({ kind: 'bridge', name });
+        if (name !== undefined) this.bridgeNeeds.push({ kind: 'bridge', name });
         return null;
       }
       case 'filter':
@@ -91,19 +91,24 @@ export class LibvirtResources {
         const { name, usage } = need;
         const handle = await (usage === null
           ? this.#ask('secretByUuid', [rawUuid(name)])
-          : this.#ask('secretByUsage', [int(SECRET_USAGES[usage] ?? 0), text(name)]));
+          : this.#ask('secretByUsage', [int(SECRET_USAGE_CODES[usage] ?? 0), text(name)]));
         // Only reading a secret tells whether it has a value.
-        (await this.#ask('secretValue', [handle, NO_FLAGS], [ERRORS.privateSecret])).fill(0);
+        (
+          await this.#ask('secretValue', [handle, NO_FLAGS], [LIBVIRT_ERROR_CODES.privateSecret])
+        ).fill(0);
         return null;
       }
       case 'securityModel':
         return (await this.#securityModel(need.name)) ? null : 'is not enabled';
       case 'machine':
-        await this.#ask('domainCapabilities', [...encode(need.platform), NO_FLAGS]);
+        await this.#ask('domainCapabilities', [...encodePlatform(need.platform), NO_FLAGS]);
         return null;
       case 'cpu': {
-        const args = [...encode(need.platform), text(need.xml), FAIL_IF_INCOMPATIBLE];
-        await this.#ask('compareCpu', args, [ERRORS.noSupport, ERRORS.unsupportedOperation]);
+        const args = [...encodePlatform(need.platform), text(need.xml), FAIL_IF_INCOMPATIBLE];
+        await this.#ask('compareCpu', args, [
+          LIBVIRT_ERROR_CODES.noSupport,
+          LIBVIRT_ERROR_CODES.unsupportedOperation,
+        ]);
         return null;
       }
     }
@@ -121,21 +126,28 @@ export class LibvirtResources {
   #ask(
     name: keyof typeof PROCEDURES,
     args: readonly Buffer[],
-    harmless: readonly number[] = [],
+    ignoredErrorCodes: readonly number[] = [],
   ): Promise<Buffer> {
-    const meanings = Object.fromEntries(harmless.map((error) => [error, Buffer.alloc(0)]));
-    const call = { program: PROGRAM, procedure: PROCEDURES[name], args, meanings };
+    const resultsByErrorCode = Object.fromEntries(
+      ignoredErrorCodes.map((error) => [error, Buffer.alloc(0)]),
+    );
+    const call = {
+      program: REMOTE_RPC_PROGRAM,
+      procedure: PROCEDURES[name],
+      args,
+      resultsByErrorCode,
+    };
     return toPromise((done) =>
       this.#channel.call<Buffer>({ ...call, read: (reply) => reply.rest() }, done),
     );
   }
 }
 
-function encode(platform: Platform): readonly Buffer[] {
+function encodePlatform(platform: Platform): readonly Buffer[] {
   return platform.map((part) => optional(part === null ? null : text(part)));
 }
 
-function describe(need: LibvirtNeed): readonly [what: string, hint: string] {
+function needLabelAndHint(need: LibvirtNeed): readonly [what: string, hint: string] {
   switch (need.kind) {
     case 'network':
       return [

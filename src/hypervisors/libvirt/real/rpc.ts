@@ -6,22 +6,22 @@ import { int, malformedMessageError, XdrReader } from './xdr.ts';
 const HEADER_BYTES = 28;
 /** libvirt's own limit. */
 const MESSAGE_BYTES_MAX = 32 * 2 ** 20;
-const PENDING_MAX = 4096;
-const LINGER_MS = 1_000;
-const VERSION = 1;
-const KIND = { call: 0, reply: 1, event: 2 } as const;
+const PENDING_CALLS_MAX = 4096;
+const CLOSE_LINGER_MS = 1_000;
+const RPC_VERSION = 1;
+const MESSAGE_KIND = { call: 0, reply: 1, event: 2 } as const;
 
-export interface Call<T> {
+export interface RpcCall<T> {
   readonly program: number;
   readonly procedure: number;
   readonly args: readonly Buffer[];
   read(reply: XdrReader): T;
   /** The refusals that are answers, by libvirt's error number. */
-  readonly meanings?: Readonly<Record<number, T>> | undefined;
+  readonly resultsByErrorCode?: Readonly<Record<number, T>> | undefined;
 }
 
 interface PendingCall {
-  readonly call: Call<unknown>;
+  readonly call: RpcCall<unknown>;
   readonly done: Completion<unknown>;
 }
 
@@ -30,12 +30,12 @@ export class RpcChannel {
   readEvent: (program: number, procedure: number, body: XdrReader) => (() => void) | null = () =>
     null;
   readonly #socket: Duplex;
-  readonly #pending = new Map<number, PendingCall>();
+  readonly #pendingCallsBySerial = new Map<number, PendingCall>();
   readonly #closeListeners: ((error: DwcpError) => void)[] = [];
-  #parts: Buffer[] = [];
+  #bufferedChunks: Buffer[] = [];
   #bufferedBytes = 0;
   #neededBytes = 4;
-  #serial = 0;
+  #lastCallSerial = 0;
   #closeReason: { readonly error: DwcpError; readonly isLost: boolean } | null = null;
 
   constructor(socket: Duplex) {
@@ -51,16 +51,29 @@ export class RpcChannel {
     return this.#closeReason?.error ?? null;
   }
 
-  call<T>(call: Call<T>, done: Completion<T>): void {
-    const refusal = this.error ?? (this.#pending.size < PENDING_MAX ? null : tooManyCallsError());
+  call<T>(call: RpcCall<T>, done: Completion<T>): void {
+    const refusal =
+      this.error ??
+      (this.#pendingCallsBySerial.size < PENDING_CALLS_MAX ? null : tooManyCallsError());
     if (refusal !== null) {
       setImmediate(done, failed<T>(refusal));
       return;
     }
-    this.#serial = (this.#serial + 1) | 0;
-    this.#pending.set(this.#serial, { call, done: done as Completion<unknown> });
+    this.#lastCallSerial = (this.#lastCallSerial + 1) | 0;
+    this.#pendingCallsBySerial.set(this.#lastCallSerial, {
+      call,
+      done: done as Completion<unknown>,
+    });
     const length = call.args.reduce((sum, part) => sum + part.length, HEADER_BYTES);
-    const header = [length, call.program, VERSION, call.procedure, KIND.call, this.#serial, 0];
+    const header = [
+      length,
+      call.program,
+      RPC_VERSION,
+      call.procedure,
+      MESSAGE_KIND.call,
+      this.#lastCallSerial,
+      0,
+    ];
     this.#socket.write(Buffer.concat([...header.map(int), ...call.args]));
   }
 
@@ -69,32 +82,35 @@ export class RpcChannel {
     else if (this.#closeReason.isLost) setImmediate(listener, this.#closeReason.error);
   }
 
-  /** `last` asks libvirtd to close its side first. It is sent only if no other call is pending. */
-  close(last?: Call<unknown>): void {
-    const lingers = last !== undefined && this.#closeReason === null && this.#pending.size === 0;
-    if (lingers) this.call(last, () => {});
+  /** `closeCall` asks libvirtd to close its side first. It is sent only if no other call is pending. */
+  close(closeCall?: RpcCall<unknown>): void {
+    const shouldLinger =
+      closeCall !== undefined &&
+      this.#closeReason === null &&
+      this.#pendingCallsBySerial.size === 0;
+    if (shouldLinger) this.call(closeCall, () => {});
     this.#closeListeners.length = 0;
-    this.#end(connectionClosedError('was closed by the agent'), false, lingers);
+    this.#end(connectionClosedError('was closed by the agent'), false, shouldLinger);
   }
 
-  #end(error: DwcpError, isLost: boolean, lingers = false): void {
+  #end(error: DwcpError, isLost: boolean, shouldLinger = false): void {
     if (this.#closeReason !== null) return;
     this.#closeReason = { error, isLost };
     // `end` would shut the connection down for a keeper too.
-    if (lingers) setTimeout(() => this.#socket.destroy(), LINGER_MS).unref();
+    if (shouldLinger) setTimeout(() => this.#socket.destroy(), CLOSE_LINGER_MS).unref();
     else this.#socket.destroy();
     setImmediate(() => {
-      for (const { done } of this.#pending.values()) done(failed(error));
-      this.#pending.clear();
+      for (const { done } of this.#pendingCallsBySerial.values()) done(failed(error));
+      this.#pendingCallsBySerial.clear();
       for (const listener of this.#closeListeners.splice(0)) listener(error);
     });
   }
 
   #receive(part: Buffer): void {
-    this.#parts.push(part);
+    this.#bufferedChunks.push(part);
     this.#bufferedBytes += part.length;
     if (this.#bufferedBytes < this.#neededBytes) return;
-    let rest = Buffer.concat(this.#parts);
+    let rest = Buffer.concat(this.#bufferedChunks);
     while (this.#closeReason === null) {
       this.#neededBytes = rest.length < 4 ? HEADER_BYTES : rest.readUInt32BE();
       if (this.#neededBytes < HEADER_BYTES || this.#neededBytes > MESSAGE_BYTES_MAX) {
@@ -102,13 +118,13 @@ export class RpcChannel {
       } else if (rest.length >= this.#neededBytes) {
         const message = new XdrReader(rest.subarray(4, this.#neededBytes));
         rest = rest.subarray(this.#neededBytes);
-        const reaction = outcomeOf(() => this.#read(message));
-        if (reaction.ok) reaction.value?.();
-        else this.#giveUp(reaction.error);
+        const deferredCallback = outcomeOf(() => this.#read(message));
+        if (deferredCallback.ok) deferredCallback.value?.();
+        else this.#giveUp(deferredCallback.error);
       } else break;
     }
     if (rest.length < 4) this.#neededBytes = 4;
-    this.#parts = [rest];
+    this.#bufferedChunks = [rest];
     this.#bufferedBytes = rest.length;
   }
 
@@ -121,26 +137,26 @@ export class RpcChannel {
   #read(message: XdrReader): (() => void) | null {
     const [program, _version, procedure] = [message.int(), message.int(), message.int()];
     const [kind, serial, status] = [message.int(), message.int(), message.int()];
-    if (kind === KIND.event) return this.readEvent(program, procedure, message);
-    const pending = this.#pending.get(serial);
-    if (kind !== KIND.reply || pending?.call.procedure !== procedure) {
+    if (kind === MESSAGE_KIND.event) return this.readEvent(program, procedure, message);
+    const pending = this.#pendingCallsBySerial.get(serial);
+    if (kind !== MESSAGE_KIND.reply || pending?.call.procedure !== procedure) {
       throw malformedMessageError('a reply to no call');
     }
     const { call, done } = pending;
-    const value = status === 0 ? call.read(message) : readRefusal(message, call);
-    this.#pending.delete(serial);
+    const value = status === 0 ? call.read(message) : readErrorReply(message, call);
+    this.#pendingCallsBySerial.delete(serial);
     return () => done(value instanceof DwcpError ? failed(value) : { ok: true, value });
   }
 }
 
-function readRefusal(body: XdrReader, { meanings = {} }: Call<unknown>): unknown {
-  const [number, _subsystem, hasText] = [body.int(), body.int(), body.int()];
-  if (number in meanings) return meanings[number];
-  const message = hasText === 0 ? `error ${number}` : body.text();
+function readErrorReply(body: XdrReader, { resultsByErrorCode = {} }: RpcCall<unknown>): unknown {
+  const [errorCode, _subsystem, hasText] = [body.int(), body.int(), body.int()];
+  if (errorCode in resultsByErrorCode) return resultsByErrorCode[errorCode];
+  const message = hasText === 0 ? `error ${errorCode}` : body.text();
   return new DwcpError('ERR_DWCP_GUEST_STATE', `libvirt: ${message}`);
 }
 
 const connectionClosedError = (reason: string): DwcpError =>
   new DwcpError('ERR_DWCP_CLOSED', `the connection to libvirtd ${reason}`);
 const tooManyCallsError = (): DwcpError =>
-  new DwcpError('ERR_DWCP_LIMIT', `libvirtd has not answered ${PENDING_MAX} calls`);
+  new DwcpError('ERR_DWCP_LIMIT', `libvirtd has not answered ${PENDING_CALLS_MAX} calls`);

@@ -4,21 +4,24 @@ import { mkdir, open, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
 import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { pathExists } from '../../failed-reads.ts';
 import type { RpcChannel } from './rpc.ts';
 import { domain, int, text, type XdrReader } from './xdr.ts';
 
 /** The procedures of remote_protocol.x, and the flag that lists parents before their children. */
-const KINDS = {
+const PROCEDURES_BY_KIND = {
   snapshot: { list: 274, xml: 186, create: 185, remove: 193, topological: 1 << 10 },
   checkpoint: { list: 413, xml: 412, create: 411, remove: 417, topological: 1 << 1 },
 } as const;
-const IS_CURRENT_SNAPSHOT = 271;
+const IS_CURRENT_PROCEDURE = 271;
 const FLAGS = { secrets: 1, redefine: 1, current: 2, metadataOnly: 2 } as const;
 
-type SnapshotCalls = Pick<LibvirtConnection, 'snapshots' | 'defineSnapshot' | 'forgetSnapshot'>;
+type SnapshotCalls = Pick<
+  LibvirtConnection,
+  'snapshots' | 'defineSnapshot' | 'deleteSnapshotMetadata'
+>;
 
 export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCalls {
   const ask = <T>(
@@ -29,7 +32,7 @@ export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCal
   const readAll = async (id: DomainId): Promise<readonly Snapshot[]> => {
     const snapshots: Snapshot[] = [];
     for (const kind of ['snapshot', 'checkpoint'] as const) {
-      const calls = KINDS[kind];
+      const calls = PROCEDURES_BY_KIND[kind];
       for (const name of await ask(
         calls.list,
         [domain(id), int(1), int(calls.topological)],
@@ -39,21 +42,21 @@ export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCal
         const xml = await ask(calls.xml, [...handle, int(FLAGS.secrets)], (reply) => reply.text());
         const isCurrent =
           kind === 'snapshot' &&
-          (await ask(IS_CURRENT_SNAPSHOT, [...handle, int(0)], (reply) => reply.int() !== 0));
+          (await ask(IS_CURRENT_PROCEDURE, [...handle, int(0)], (reply) => reply.int() !== 0));
         snapshots.push({ kind, name, xml, isCurrent });
       }
     }
     return snapshots;
   };
   return {
-    snapshots: (id, done) => complete(() => readAll(id), done),
+    snapshots: (id, done) => completeFromPromise(() => readAll(id), done),
     defineSnapshot(id, { kind, xml, isCurrent }, done) {
       const args = [domain(id), text(xml), int(FLAGS.redefine | (isCurrent ? FLAGS.current : 0))];
-      complete(() => ask(KINDS[kind].create, args, () => {}), done);
+      completeFromPromise(() => ask(PROCEDURES_BY_KIND[kind].create, args, () => {}), done);
     },
-    forgetSnapshot(id, { kind, name }, done) {
+    deleteSnapshotMetadata(id, { kind, name }, done) {
       const args = [text(name), domain(id), int(FLAGS.metadataOnly)];
-      complete(() => ask(KINDS[kind].remove, args, () => {}), done);
+      completeFromPromise(() => ask(PROCEDURES_BY_KIND[kind].remove, args, () => {}), done);
     },
   };
 }
@@ -62,7 +65,7 @@ function readNames(reply: XdrReader): readonly string[] {
   return reply.list(() => ({ name: reply.text(), of: reply.domain() })).map(({ name }) => name);
 }
 
-export function snapshotsIn(directory: string): SnapshotStore {
+export function openSnapshotStore(directory: string): SnapshotStore {
   const pathOf = (uuid: string): string => join(directory, `${uuid}.snapshots`);
   const write = async (path: string, json: string): Promise<void> => {
     await mkdir(directory, { recursive: true, mode: 0o700 });
@@ -77,9 +80,10 @@ export function snapshotsIn(directory: string): SnapshotStore {
       const existsOutcome = attempt(() => pathExists(pathOf(uuid)));
       return !existsOutcome.ok || existsOutcome.value;
     },
-    read: (uuid, done) => complete(() => readFile(pathOf(uuid), 'utf8').then(JSON.parse), done),
+    read: (uuid, done) =>
+      completeFromPromise(() => readFile(pathOf(uuid), 'utf8').then(JSON.parse), done),
     write: (uuid, snapshots, done) =>
-      complete(() => write(pathOf(uuid), JSON.stringify(snapshots)), done),
+      completeFromPromise(() => write(pathOf(uuid), JSON.stringify(snapshots)), done),
     remove: (uuid) => rmSync(pathOf(uuid), { force: true }),
   };
 }

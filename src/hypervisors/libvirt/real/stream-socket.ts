@@ -20,7 +20,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { readStartTicks } from '../../process-control.ts';
 
 /** The kernel allows 107, and the direct path appends two bytes for a second socket. */
-const PATH_BYTES_MAX = 105;
+const STREAM_SOCKET_PATH_BYTES_MAX = 105;
 const PID_RADIX = 36;
 /** The largest pid has this many digits. A fixed width makes the limit on names the same on every host. */
 const PID_DIGITS = 5;
@@ -30,16 +30,16 @@ const PID_DIGITS = 5;
  * directory, but nobody can list its parent to learn its name, or replace a socket in it.
  */
 export function newStreamSocket(runDirectory: string, domain: string): StreamSocket {
-  const parent = parentIn(runDirectory);
-  const directory = unusedDirectory(parent);
-  withOwnDirectory(parent, (opened) => {
-    chmodSync(opened, 0o711);
-    for (const name of readdirSync(opened).filter(isLeftOver))
-      rmSync(join(opened, name), { recursive: true, force: true });
-    mkdirSync(join(opened, basename(directory)));
-    chmodSync(join(opened, basename(directory)), 0o1733);
+  const parent = socketParentDirectory(runDirectory);
+  const directory = uniqueDirectoryPath(parent);
+  withOwnDirectory(parent, (descriptorPath) => {
+    chmodSync(descriptorPath, 0o711);
+    for (const name of readdirSync(descriptorPath).filter(isOfDeadAgent))
+      rmSync(join(descriptorPath, name), { recursive: true, force: true });
+    mkdirSync(join(descriptorPath, basename(directory)));
+    chmodSync(join(descriptorPath, basename(directory)), 0o1733);
   });
-  const path = grantedPath(directory, domain) ?? join(directory, 'stream');
+  const path = appArmorAllowedPath(directory, domain) ?? join(directory, 'stream');
   return {
     path,
     uri: `unix://${path.split('/').map(encodeURIComponent).join('/')}`,
@@ -48,15 +48,15 @@ export function newStreamSocket(runDirectory: string, domain: string): StreamSoc
 }
 
 /** The AppArmor rule that a domain needs if its name is too long for a socket's path. Else null. */
-export function missingRule(runDirectory: string, domain: string): string | null {
-  const parent = parentIn(runDirectory);
-  return grantedPath(unusedDirectory(parent), domain) === undefined
+export function missingAppArmorRule(runDirectory: string, domain: string): string | null {
+  const parent = socketParentDirectory(runDirectory);
+  return appArmorAllowedPath(uniqueDirectoryPath(parent), domain) === undefined
     ? `${parent}/*/stream rw,`
     : null;
 }
 
 /** QEMU's user owns the directory above, and could put a link or a directory of its own here. */
-function withOwnDirectory(path: string, use: (opened: string) => void): void {
+function withOwnDirectory(path: string, use: (descriptorPath: string) => void): void {
   mkdirSync(path, { recursive: true });
   const descriptor = openSync(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
   try {
@@ -70,22 +70,22 @@ function withOwnDirectory(path: string, use: (opened: string) => void): void {
   }
 }
 
-function isLeftOver(name: string): boolean {
+function isOfDeadAgent(name: string): boolean {
   return readStartTicks(Number.parseInt(name, PID_RADIX)) === null;
 }
 
-function parentIn(runDirectory: string): string {
+function socketParentDirectory(runDirectory: string): string {
   return join(runDirectory, 'qemu', 'dwcp');
 }
 
-function unusedDirectory(parent: string): string {
+function uniqueDirectoryPath(parent: string): string {
   const pid = process.pid.toString(PID_RADIX).padStart(PID_DIGITS, '0');
   return join(parent, `${pid}-${randomBytes(6).toString('base64url')}`);
 }
 
 /** The first name is the one that libvirt's profile has for a migration. The second is shorter. */
-function grantedPath(directory: string, domain: string): string | undefined {
+function appArmorAllowedPath(directory: string, domain: string): string | undefined {
   return [`s.tunnelmigrate.dest.${domain}`, `${domain}.pid`]
     .map((name) => join(directory, name))
-    .find((path) => Buffer.byteLength(path) <= PATH_BYTES_MAX);
+    .find((path) => Buffer.byteLength(path) <= STREAM_SOCKET_PATH_BYTES_MAX);
 }

@@ -1,7 +1,7 @@
 /** The real implementation of `DomainStreams`, on the QEMU driver's carrier and feeder. */
 import type { DomainStreams, StreamedVm } from '../../../ports/libvirt/host.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
@@ -13,7 +13,8 @@ export function realStreams(runDirectory: string): DomainStreams {
   return {
     newSocket: (domain) => newStreamSocket(runDirectory, domain),
     openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),
-    openDigests: (vm, key, done) => complete(() => openSourceDigests(vm, monitorOf(vm), key), done),
+    openDigests: (vm, key, done) =>
+      completeFromPromise(() => openSourceDigests(vm, monitorOf(vm), key), done),
     openFeeder: (options, pid) => new QemuFeeder(options, () => pid),
     openArrivedDigests: (pid, { description: { memoryBytes }, digestKey }) =>
       openRamDigests({ pid, memoryBytes }, digestKey),

@@ -6,15 +6,15 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import type { SwitchPorts } from '../../../ports/libvirt/host.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 
-interface Port {
+interface OvsPort {
   readonly name: string;
   readonly mac: string;
   readonly data: string | undefined;
 }
 
-type Row = readonly [name: string, ids: readonly ['map', readonly [string, string][]]];
+type OvsInterfaceRow = readonly [name: string, ids: readonly ['map', readonly [string, string][]]];
 
 export function realSwitchPorts(root: string): SwitchPorts {
   const database = `${root}/run/openvswitch/db.sock`;
@@ -25,23 +25,23 @@ export function realSwitchPorts(root: string): SwitchPorts {
       '--no-wait',
       ...args,
     ]);
-  const portsOf = async (uuid: string): Promise<readonly Port[]> => {
+  const portsOf = async (uuid: string): Promise<readonly OvsPort[]> => {
     if (!existsSync(database)) return [];
     const query = ['find', 'Interface', `external_ids:vm-id="${uuid}"`];
     const { stdout } = await vsctl('--format=json', '--columns=name,external_ids', ...query);
-    return (JSON.parse(stdout).data as readonly Row[]).map(([name, [, pairs]]) => {
+    return (JSON.parse(stdout).data as readonly OvsInterfaceRow[]).map(([name, [, pairs]]) => {
       const ids = new Map(pairs);
       return { name, mac: ids.get('attached-mac') ?? '', data: ids.get('PortData') };
     });
   };
   return {
     read: (uuid, done) =>
-      complete(async () => {
+      completeFromPromise(async () => {
         const ports = await portsOf(uuid);
         return Object.fromEntries(ports.flatMap(({ mac, data }) => (data ? [[mac, data]] : [])));
       }, done),
     write: (uuid, data, done) =>
-      complete(async () => {
+      completeFromPromise(async () => {
         for (const { name, mac } of await portsOf(uuid)) {
           if (data[mac])
             await vsctl(

@@ -3,9 +3,9 @@ import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import { DwcpError } from '../../../util/errors.ts';
 
 const UUID_BYTES = 16;
-const TYPE_STRING = 7;
+const TYPED_PARAM_STRING = 7;
 /** libvirtd finds a domain by its UUID, and ignores the number that a running one has. */
-const NO_ID = -1;
+const NO_DOMAIN_ID = -1;
 
 export function int(value: number): Buffer {
   const out = Buffer.alloc(4);
@@ -32,12 +32,12 @@ export function rawUuid(uuid: string): Buffer {
 }
 
 export function domain({ name, uuid }: DomainId): Buffer {
-  return Buffer.concat([text(name), rawUuid(uuid), int(NO_ID)]);
+  return Buffer.concat([text(name), rawUuid(uuid), int(NO_DOMAIN_ID)]);
 }
 
 export function parameters(values: Readonly<Record<string, string>>): Buffer {
   const pairs = Object.entries(values);
-  const typed = pairs.flatMap(([key, value]) => [text(key), int(TYPE_STRING), text(value)]);
+  const typed = pairs.flatMap(([key, value]) => [text(key), int(TYPED_PARAM_STRING), text(value)]);
   return Buffer.concat([int(pairs.length), ...typed]);
 }
 
@@ -49,7 +49,7 @@ export function malformedMessageError(what: string): DwcpError {
 
 export class XdrReader {
   readonly #data: Buffer;
-  #at = 0;
+  #offset = 0;
 
   constructor(data: Buffer) {
     this.#data = data;
@@ -83,7 +83,7 @@ export class XdrReader {
 
   /** The unread bytes, such as an object's handle for a later call. */
   rest(): Buffer {
-    return this.#take(this.#data.length - this.#at);
+    return this.#take(this.#data.length - this.#offset);
   }
 
   /** Each item takes some bytes, so a false count ends with the message. */
@@ -94,9 +94,9 @@ export class XdrReader {
   }
 
   #take(count: number): Buffer {
-    if (count < 0 || this.#at + count > this.#data.length)
+    if (count < 0 || this.#offset + count > this.#data.length)
       throw malformedMessageError('a truncated message');
-    this.#at += count;
-    return this.#data.subarray(this.#at - count, this.#at);
+    this.#offset += count;
+    return this.#data.subarray(this.#offset - count, this.#offset);
   }
 }

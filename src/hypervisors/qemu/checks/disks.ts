@@ -1,33 +1,37 @@
 /** The check that the destination will have every disk that a VM writes to. */
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type DriveDefinition, idOf } from '../../vmm/definition.ts';
-import { filesOf, findLostFiles, refuseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
+import { type DriveDefinition, deviceIdOf } from '../../vmm/definition.ts';
+import {
+  findLostFiles,
+  imageChainOf,
+  refuseLostFiles,
+} from '../../vmm/disks/contents/lost-files.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
 
 /**
  * Refuses the migration if the VM has a writable disk that is not declared as shared between hosts,
- * or a removed file other than the `lost` ones that the migration knows of.
+ * or a removed file other than the `knownLostFiles` ones that the migration knows of.
  */
 export function checkDisks(
   drives: readonly DriveDefinition[],
   shared: ReadonlySet<string>,
   pid: number,
-  lost: readonly string[] = [],
+  knownLostFiles: readonly string[] = [],
 ): void {
   const workingDirectory = workingDirectoryOf(pid);
-  const lostNow = findLostFiles(drives, pid, workingDirectory);
+  const currentLostFiles = findLostFiles(drives, pid, workingDirectory);
   const sharedFiles = new Set([...shared].map(imageFile));
   for (const drive of drives) {
     const { name, medium } = drive;
     if (medium === null) continue;
-    const files = filesOf(medium, workingDirectory);
+    const files = imageChainOf(medium, workingDirectory);
     const [file = ''] = files;
-    refuseLostFiles(drive, files, lostNow, lost);
+    refuseLostFiles(drive, files, currentLostFiles, knownLostFiles);
     if (medium.isReadOnly || sharedFiles.has(file)) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
-      `cannot migrate the VM: disk "${idOf(name)}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`,
+      `cannot migrate the VM: disk "${deviceIdOf(name)}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`,
       {
         hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
       },

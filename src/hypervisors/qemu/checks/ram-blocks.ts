@@ -9,30 +9,30 @@ import { DwcpError } from '../../../util/errors.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 /** The size in bytes of each of QEMU's RAM blocks, by name. */
-export type RamBlocks = Readonly<Record<string, number>>;
+export type RamBlockSizes = Readonly<Record<string, number>>;
 
-const BLOCKS_MAX = 256;
+const RAM_BLOCKS_MAX = 256;
 /** ACPI tables, which the destination resizes as it loads them. */
-const RESIZABLE = '/rom@etc/';
+const RESIZABLE_BLOCK_PREFIX = '/rom@etc/';
 const schema = z.record(z.string(), z.number());
 
 /** Parses the human monitor's text, because QMP has no stable query for RAM blocks. */
-export async function readRamBlocks(qmp: QmpClient): Promise<RamBlocks> {
+export async function readRamBlocks(qmp: QmpClient): Promise<RamBlockSizes> {
   const command = { 'command-line': 'info ramblock' };
   const table =
     (await qmp.ask<string>('human-monitor-command', command).catch(nullIfRefused)) ?? '';
   // The columns are name, page size, offset and used bytes.
   const rows = [...table.matchAll(/^ *(\S+) +\d+ \w+ +0x\w+ +(0x\w+)/gm)];
   const sizes = rows.map(([, name = '', used]) => [name, Number(used)] as const);
-  const fixed = sizes.filter(([name]) => !name.startsWith(RESIZABLE));
-  return Object.fromEntries(fixed.slice(0, BLOCKS_MAX));
+  const fixedSizeBlocks = sizes.filter(([name]) => !name.startsWith(RESIZABLE_BLOCK_PREFIX));
+  return Object.fromEntries(fixedSizeBlocks.slice(0, RAM_BLOCKS_MAX));
 }
 
 /**
  * Validates the RAM block sizes sent by a source. Empty if they are malformed, or if the source
  * runs an older release that sends none.
  */
-export function asRamBlocks(value: unknown): RamBlocks {
+export function asRamBlocks(value: unknown): RamBlockSizes {
   return schema.safeParse(value).data ?? {};
 }
 
@@ -40,7 +40,7 @@ export function asRamBlocks(value: unknown): RamBlocks {
  * Throws `ERR_DWCP_INCOMPATIBLE` if a block's size differs. A block that only one side has is
  * accepted, because it may not be migrated at all.
  */
-export function checkRamBlocks(vm: string, expected: RamBlocks, actual: RamBlocks): void {
+export function checkRamBlocks(vm: string, expected: RamBlockSizes, actual: RamBlockSizes): void {
   for (const [name, destinationBytes] of Object.entries(actual)) {
     const sourceBytes = expected[name] ?? destinationBytes;
     if (sourceBytes === destinationBytes) continue;

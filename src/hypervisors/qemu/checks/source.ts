@@ -7,7 +7,7 @@ import type {
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
 import { refuseOtherMigration } from '../../../protocols/vmm/source/prepare.ts';
-import { type MigrationInfo, migrationInfo } from '../../../protocols/vmm/status.ts';
+import { type MigrationInfo, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { checkRamIsReadable } from '../../vmm/digests/ram-digests.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
@@ -17,8 +17,8 @@ import { readDrives } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { findNumaBlocks } from '../../vmm/stream/numa-blocks.ts';
 import { isChrooted } from '../confinement/confinement.ts';
-import { checkTaps } from '../network/changes.ts';
-import { checkJobs, checkNames } from '../preflight.ts';
+import { checkTapsUnchanged } from '../network/changes.ts';
+import { checkRelativeDiskPaths, refuseRunningBlockJobs } from '../preflight.ts';
 import { checkDisks } from './disks.ts';
 
 export interface CheckedSource {
@@ -47,24 +47,24 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   const [migration, drives] = await Promise.all([
     qmp.ask('query-migrate'),
     readDrives(qmp, workingDirectoryOf(pid)),
-    // The snapshot keeps the answer for `checkJobs`.
+    // The snapshot keeps the answer for `refuseRunningBlockJobs`.
     qmp.ask('query-block-jobs'),
   ]);
-  checkMigratable(name, migrationInfo(migration));
-  checkContainer(name, pid, runDirectory);
-  if (verify !== 'off' && !vm.isDirect) await checkComparable(vm, options);
+  checkMigratable(name, parseMigrationInfo(migration));
+  refuseContainerizedQemu(name, pid, runDirectory);
+  if (verify !== 'off' && !vm.isDirect) await checkRamIsVerifiable(vm, options);
   const { copied, shared } = readDiskParameters({ disks, launch });
-  const settled = [...copied, ...shared].map(({ file }) => file);
-  checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid, parseLostFiles(launch));
-  await checkNames(qmp, pid);
-  await checkJobs(qmp);
-  if (options.isRepeat) await checkTaps(name, launch, pid);
+  const accountedFiles = [...copied, ...shared].map(({ file }) => file);
+  checkDisks(drives, new Set([...vm.sharedDisks, ...accountedFiles]), pid, parseLostFiles(launch));
+  await checkRelativeDiskPaths(qmp, pid);
+  await refuseRunningBlockJobs(qmp);
+  if (options.isRepeat) await checkTapsUnchanged(name, launch, pid);
 }
 
-async function checkComparable(vm: CheckedSource, options: PreflightOptions): Promise<void> {
+async function checkRamIsVerifiable(vm: CheckedSource, options: PreflightOptions): Promise<void> {
   // With post-copy allowed the stream passes unparsed, and NUMA nodes cannot be told apart in it.
-  const nodes = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
-  if (nodes.length === 0) await checkRamIsReadable(vm.reference.pid, vm.memoryBytes);
+  const numaBlocks = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
+  if (numaBlocks.length === 0) await checkRamIsReadable(vm.reference.pid, vm.memoryBytes);
 }
 
 function checkMigratable(vm: string, info: MigrationInfo): void {
@@ -78,7 +78,7 @@ function checkMigratable(vm: string, info: MigrationInfo): void {
 }
 
 /** Refuses a QEMU that another program has isolated, because it would arrive without that isolation. */
-function checkContainer(vm: string, pid: number, runDirectory: string): void {
+function refuseContainerizedQemu(vm: string, pid: number, runDirectory: string): void {
   if (isChrooted(pid) || !isMissing(`/proc/${pid}/root${resolve(runDirectory)}`)) return;
   const what = `QEMU of "${vm}" runs in a chroot or a container that dwcp cannot recreate, and does not see ${runDirectory}`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {

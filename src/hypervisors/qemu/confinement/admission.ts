@@ -5,11 +5,11 @@ import { shellQuote } from '../../../util/input/name.ts';
 import {
   type Account,
   accountNamed,
-  type Database,
+  formatNamedId,
+  type GetentDatabase,
   lookUpEntries,
   type NamedId,
-  nameOf,
-  withNames,
+  resolveAccountNames,
 } from '../../vmm/host/account.ts';
 import type { Confinement } from './confinement.ts';
 
@@ -25,27 +25,27 @@ export async function admitAccount(
   const ownId = process.geteuid?.() ?? 0;
   if (account === null && !allowed.users) return null;
   const [ownAccount = { id: ownId, name: null }] = await lookUpEntries('passwd', [ownId]);
-  const isSameRole =
+  const isAgentUserOnBoth =
     isAgentsAccount && ownAccount.name !== null && ownAccount.name === account?.user.name;
-  if (account === null || isSameRole || isSameIdAndName(ownAccount, account.user)) {
+  if (account === null || isAgentUserOnBoth || isSameIdAndName(ownAccount, account.user)) {
     checkUser(vm, ownAccount, allowed);
     return null;
   }
   const { user, group, groups } = account;
   checkUser(vm, user, allowed);
   if (ownId !== 0) {
-    const what = `"${vm}" runs as user ${nameOf(user)}, but this host's agent runs as ${nameOf(ownAccount)} and cannot start QEMU as another user`;
+    const what = `"${vm}" runs as user ${formatNamedId(user)}, but this host's agent runs as ${formatNamedId(ownAccount)} and cannot start QEMU as another user`;
     throw incompatibleAccountError(what, "Run the agent as root, or as the VM's user.");
   }
-  const localAccount = await withNames({
+  const localAccount = await resolveAccountNames({
     uid: user.id,
     gid: group.id,
     groups: groups.map(({ id }) => id),
   });
   await checkSameIdAndName(vm, 'passwd', user, localAccount.user);
-  const found = [localAccount.group, ...localAccount.groups];
+  const localGroups = [localAccount.group, ...localAccount.groups];
   for (const [index, wanted] of [group, ...groups].entries()) {
-    await checkSameIdAndName(vm, 'group', wanted, found[index] as NamedId);
+    await checkSameIdAndName(vm, 'group', wanted, localGroups[index] as NamedId);
   }
   await checkGroups(vm, account, allowed);
   return account;
@@ -61,7 +61,7 @@ function isListed(list: readonly string[], { id, name }: NamedId): boolean {
 
 function checkUser(vm: string, user: NamedId, { users }: QemuAllowed): void {
   if (!users || isListed(users, user)) return;
-  const what = `"${vm}" would run as user ${nameOf(user)}, which this host does not allow`;
+  const what = `"${vm}" would run as user ${formatNamedId(user)}, which this host does not allow`;
   throw incompatibleAccountError(
     what,
     "Add the user to qemu.allow.users in this host's configuration.",
@@ -73,13 +73,13 @@ async function checkGroups(vm: string, account: Account, allowed: QemuAllowed): 
   if (!allowed.users && !allowed.groups) return;
   const { user, group, groups } = account;
   const defaultAccount = user.name === null ? null : await accountNamed(user.name);
-  const foreign = [group, ...groups].find(
+  const disallowedGroup = [group, ...groups].find(
     (each) =>
       !isListed(allowed.groups ?? [], each) &&
       !defaultAccount?.groups.some(({ id }) => id === each.id),
   );
-  if (foreign === undefined) return;
-  const what = `"${vm}" would run in group ${nameOf(foreign)}, of which ${nameOf(user)} is no member on this host`;
+  if (disallowedGroup === undefined) return;
+  const what = `"${vm}" would run in group ${formatNamedId(disallowedGroup)}, of which ${formatNamedId(user)} is no member on this host`;
   throw incompatibleAccountError(
     what,
     'Add the user to that group, or the group to qemu.allow.groups.',
@@ -89,26 +89,26 @@ async function checkGroups(vm: string, account: Account, allowed: QemuAllowed): 
 /** Both must match: shared storage goes by the number, and people go by the name. */
 async function checkSameIdAndName(
   vm: string,
-  database: Database,
+  database: GetentDatabase,
   wanted: NamedId,
   localAccount: NamedId,
 ): Promise<void> {
   if (isSameIdAndName(wanted, localAccount)) return;
   const kind = database === 'passwd' ? 'user' : 'group';
-  const what = `"${vm}" runs with ${kind} ${nameOf(wanted)}, but on this host`;
-  const renumber = `Give the ${kind} the same name and number on both hosts, or restart the VM with one that has.`;
+  const what = `"${vm}" runs with ${kind} ${formatNamedId(wanted)}, but on this host`;
+  const renumberHint = `Give the ${kind} the same name and number on both hosts, or restart the VM with one that has.`;
   if (localAccount.name !== null)
     throw incompatibleAccountError(
       `${what} ${localAccount.id} is the ${kind} ${localAccount.name}`,
-      renumber,
+      renumberHint,
     );
-  const [namesake] = await lookUpEntries(database, [wanted.name ?? wanted.id]);
-  if (namesake !== undefined)
-    throw incompatibleAccountError(`${what} it has the number ${namesake.id}`, renumber);
-  const add = kind === 'user' ? 'useradd --system --uid' : 'groupadd --system --gid';
+  const [sameNameEntry] = await lookUpEntries(database, [wanted.name ?? wanted.id]);
+  if (sameNameEntry !== undefined)
+    throw incompatibleAccountError(`${what} it has the number ${sameNameEntry.id}`, renumberHint);
+  const createCommand = kind === 'user' ? 'useradd --system --uid' : 'groupadd --system --gid';
   throw incompatibleAccountError(
     `${what} there is no such ${kind}`,
-    `Create it on the destination: ${add} ${wanted.id} ${shellQuote(wanted.name ?? '')}`,
+    `Create it on the destination: ${createCommand} ${wanted.id} ${shellQuote(wanted.name ?? '')}`,
   );
 }
 

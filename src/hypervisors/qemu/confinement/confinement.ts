@@ -3,14 +3,14 @@ import { z } from 'zod';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, linkOf } from '../../vmm/find-process.ts';
+import { commandLine, linkTargetOf } from '../../vmm/find-process.ts';
 import {
   type Account,
   accountNamed,
   accountOf,
   accountSchema,
-  idsOf,
-  nameOf,
+  effectiveIdsOf,
+  formatNamedId,
 } from '../../vmm/host/account.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 
@@ -46,7 +46,12 @@ const schema: z.ZodType<Confinement> = z.object({
   deniesElevation: z.boolean(),
 });
 
-const OPTIONS: ReadonlySet<string> = new Set(['run-with', 'runas', 'chroot', 'sandbox']);
+const CONFINEMENT_OPTIONS: ReadonlySet<string> = new Set([
+  'run-with',
+  'runas',
+  'chroot',
+  'sandbox',
+]);
 
 /** The kernel is asked, because a command line does not show who started it. */
 export async function confinementOf(pid: number): Promise<Confinement> {
@@ -57,7 +62,7 @@ export async function confinementOf(pid: number): Promise<Confinement> {
   return {
     account,
     isAgentsAccount: account?.user.id === process.geteuid?.(),
-    root: root === null ? null : linkOf(`/proc/${pid}/root`),
+    root: root === null ? null : linkTargetOf(`/proc/${pid}/root`),
     deniesResourceControl,
     deniesElevation,
   };
@@ -68,7 +73,7 @@ export async function resolveConfinement(
   vm: string,
   args: readonly string[],
 ): Promise<Confinement> {
-  const { user, ...asked } = parseRequestedConfinement(args);
+  const { user, ...requested } = parseRequestedConfinement(args);
   const account = user === null ? null : await accountNamed(user);
   if (user !== null && account === null) {
     const what = `"${vm}" is defined to run as user ${user}, but this host has no such user`;
@@ -76,7 +81,7 @@ export async function resolveConfinement(
       hint: 'Create the user on every host with the same number: useradd --system --uid NUMBER NAME',
     });
   }
-  return { ...asked, account: account?.user.id === 0 ? null : account, isAgentsAccount: false };
+  return { ...requested, account: account?.user.id === 0 ? null : account, isAgentsAccount: false };
 }
 
 /** Validates a peer's description. A malformed one is refused, because ignoring it would mean root. */
@@ -92,19 +97,19 @@ export function asConfinement(value: unknown): Confinement {
 export function expectConfinement(confinement: Confinement, warnings: WarningCollector): void {
   const { account, isAgentsAccount, root, deniesResourceControl } = confinement;
   if (account !== null && !isAgentsAccount) {
-    warnings.expect('confinement', `its user ${nameOf(account.user)}`, 'refuse');
+    warnings.expect('confinement', `its user ${formatNamedId(account.user)}`, 'refuse');
   }
   if (root !== null) warnings.expect('confinement', 'its chroot', 'refuse');
   if (deniesResourceControl) warnings.expect('confinement', 'resourcecontrol=deny', 'warn');
   if (account !== null && isAgentsAccount) {
-    const what = `its user ${nameOf(account.user)} unless both agents run as that user`;
+    const what = `its user ${formatNamedId(account.user)} unless both agents run as that user`;
     warnings.expect('confinement', what, 'warn');
   }
 }
 
 export function withoutConfinement(args: readonly string[]): readonly string[] {
   const options = readCommandLine(args);
-  const remainingOptions = options.filter(({ name }) => !OPTIONS.has(name));
+  const remainingOptions = options.filter(({ name }) => !CONFINEMENT_OPTIONS.has(name));
   return remainingOptions.length === options.length ? args : writeCommandLine(remainingOptions);
 }
 
@@ -114,7 +119,7 @@ export function isChrooted(pid: number): boolean {
 
 /** Whether this QEMU is unable to open files in the agent's data directory. */
 export function cannotAccessDataDirectory(pid: number): boolean {
-  const uid = idsOf(pid)?.uid ?? 0;
+  const uid = effectiveIdsOf(pid)?.uid ?? 0;
   return (uid !== 0 && uid !== process.geteuid?.()) || isChrooted(pid);
 }
 
@@ -122,17 +127,17 @@ function parseRequestedConfinement(
   args: readonly string[],
 ): Omit<Confinement, 'account' | 'isAgentsAccount'> & { readonly user: string | null } {
   const options = readCommandLine(args);
-  const last = (option: string, key: string, formerOption = ''): string | null =>
+  const lastSettingOf = (option: string, key: string, legacyOption = ''): string | null =>
     options
       .flatMap(({ name, value }) => {
-        if (name === formerOption) return value ?? [];
+        if (name === legacyOption) return value ?? [];
         return name === option ? (Settings.read(value ?? '', 'enable').get(key) ?? []) : [];
       })
       .at(-1) ?? null;
   return {
-    user: last('run-with', 'user', 'runas'),
-    root: last('run-with', 'chroot', 'chroot'),
-    deniesResourceControl: last('sandbox', 'resourcecontrol') === 'deny',
-    deniesElevation: last('sandbox', 'elevateprivileges') === 'deny',
+    user: lastSettingOf('run-with', 'user', 'runas'),
+    root: lastSettingOf('run-with', 'chroot', 'chroot'),
+    deniesResourceControl: lastSettingOf('sandbox', 'resourcecontrol') === 'deny',
+    deniesElevation: lastSettingOf('sandbox', 'elevateprivileges') === 'deny',
   };
 }

@@ -15,46 +15,50 @@ export interface ConsoleOption {
   /** QEMU's name for a VNC display. */
   readonly id: string | null;
   /** Where its first password comes from. Until it has one, QEMU lets nobody in. */
-  readonly password: 'command line' | 'monitor' | null;
+  readonly passwordSource: 'command line' | 'monitor' | null;
   /** Null if the console listens on no TCP port. For SPICE with TLS only, that port. */
-  readonly main: Endpoint | null;
+  readonly mainEndpoint: Endpoint | null;
   /** VNC's websocket, or SPICE's second port for TLS. */
-  readonly extra: Endpoint | null;
+  readonly secondaryEndpoint: Endpoint | null;
   /** It names further addresses, which `at` drops. */
   readonly hasMoreAddresses: boolean;
   /** The same option, listening elsewhere. */
   at(main: Endpoint | null, extra: Endpoint | null): CommandOption;
 }
 
-export function consoleOf(option: CommandOption): ConsoleOption | null {
+export function parseConsoleOption(option: CommandOption): ConsoleOption | null {
   const { name, value } = option;
   if (value === null) return null;
-  if (name === 'spice') return spiceOf(value);
-  if (name === 'vnc') return vncOf(value);
-  return name === 'display' && value.startsWith('vnc=') ? vncOf(value.slice('vnc='.length)) : null;
+  if (name === 'spice') return parseSpiceOption(value);
+  if (name === 'vnc') return parseVncOption(value);
+  return name === 'display' && value.startsWith('vnc=')
+    ? parseVncOption(value.slice('vnc='.length))
+    : null;
 }
 
 export function formatEndpoint({ host, port }: Endpoint): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }
 
-function vncOf(value: string): ConsoleOption {
+function parseVncOption(value: string): ConsoleOption {
   const settings = Settings.read(value, 'vnc');
-  const display = settings.isOn('reverse') ? null : endpointOf(settings.get('vnc'));
+  const display = settings.isOn('reverse') ? null : parseEndpoint(settings.get('vnc'));
   const main = display && { ...display, port: VNC_BASE_PORT + display.port };
-  const extra = websocketOf(settings, main);
+  const extra = websocketEndpointOf(settings, main);
   return {
     protocol: 'VNC',
     id: settings.get('id'),
-    password: passwordOf(settings.has('password-secret'), settings.isOn('password')),
-    main,
-    extra,
+    passwordSource: passwordSourceOf(settings.has('password-secret'), settings.isOn('password')),
+    mainEndpoint: main,
+    secondaryEndpoint: extra,
     hasMoreAddresses: ['vnc', 'websocket'].some(
       (key) => settings.entries().filter(([name]) => name === key).length > 1,
     ),
     at: (to, websocket) => {
-      const kept = main === null ? settings.get('vnc') : 'none';
-      const address = to ? formatEndpoint({ ...to, port: to.port - VNC_BASE_PORT }) : kept;
+      const fallbackAddress = main === null ? settings.get('vnc') : 'none';
+      const address = to
+        ? formatEndpoint({ ...to, port: to.port - VNC_BASE_PORT })
+        : fallbackAddress;
       // `to=` would let QEMU move on from the ports that were chosen.
       const rest = settings
         .with({ vnc: null, to: null })
@@ -66,20 +70,20 @@ function vncOf(value: string): ConsoleOption {
   };
 }
 
-function websocketOf(settings: Settings, main: Endpoint | null): Endpoint | null {
+function websocketEndpointOf(settings: Settings, main: Endpoint | null): Endpoint | null {
   const value = settings.get('websocket');
   // By default, a display's websocket is 200 below its port.
   if (settings.isOn('websocket') || value === '') return main && { ...main, port: main.port - 200 };
   if (value !== null && /^\d+$/.test(value)) return { host: main?.host ?? '', port: Number(value) };
-  return endpointOf(value);
+  return parseEndpoint(value);
 }
 
-function spiceOf(value: string): ConsoleOption {
+function parseSpiceOption(value: string): ConsoleOption {
   // This option has no implied first key, so a leading bare word is a flag.
   const settings = Settings.read(`_,${value}`, '_').with({ _: null });
   const host = settings.get('addr') ?? '';
-  const keys = ['port', 'tls-port'].filter((key) => Number(settings.get(key)) > 0);
-  const [main = null, extra = null] = keys.map((key) => ({
+  const portKeys = ['port', 'tls-port'].filter((key) => Number(settings.get(key)) > 0);
+  const [main = null, extra = null] = portKeys.map((key) => ({
     host,
     port: Number(settings.get(key)),
   }));
@@ -88,12 +92,12 @@ function spiceOf(value: string): ConsoleOption {
   return {
     protocol: 'SPICE',
     id: null,
-    password: hasOtherLogin ? null : passwordOf(hasPassword, true),
-    main,
-    extra,
+    passwordSource: hasOtherLogin ? null : passwordSourceOf(hasPassword, true),
+    mainEndpoint: main,
+    secondaryEndpoint: extra,
     hasMoreAddresses: false,
     at: (...to) => {
-      const ports = keys.map((key, index) => [key, to[index]?.port ?? null]);
+      const ports = portKeys.map((key, index) => [key, to[index]?.port ?? null]);
       const changes = {
         ...Object.fromEntries(ports),
         ...(to[0]?.host ? { addr: to[0].host } : {}),
@@ -103,12 +107,12 @@ function spiceOf(value: string): ConsoleOption {
   };
 }
 
-function passwordOf(isGiven: boolean, isRequired: boolean): ConsoleOption['password'] {
+function passwordSourceOf(isGiven: boolean, isRequired: boolean): ConsoleOption['passwordSource'] {
   if (isGiven) return 'command line';
   return isRequired ? 'monitor' : null;
 }
 
-function endpointOf(text: string | null): Endpoint | null {
+function parseEndpoint(text: string | null): Endpoint | null {
   const [, host, port] = /^(?!unix:)\[?(.*?)\]?:(\d+)$/.exec(text ?? '') ?? [];
   return host === undefined ? null : { host, port: Number(port) };
 }

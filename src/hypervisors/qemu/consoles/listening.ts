@@ -2,7 +2,7 @@
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { isLoopback, isWildcard } from '../../vmm/host/addresses.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { consoleOf, type Endpoint, formatEndpoint } from './arguments.ts';
+import { type Endpoint, formatEndpoint, parseConsoleOption } from './arguments.ts';
 
 interface VncListener {
   readonly host: string;
@@ -23,19 +23,19 @@ interface SpiceServer {
 }
 
 /** The consoles are read every few seconds, and a command line never changes. */
-const knownProtocols = new WeakMap<readonly string[], readonly string[]>();
+const consoleProtocolsByArgs = new WeakMap<readonly string[], readonly string[]>();
 
 /** The consoles as URLs, such as `vnc://10.0.0.2:5901`. */
-export async function readConsoles(
+export async function readConsoleUrls(
   qmp: QmpClient,
   args: readonly string[],
 ): Promise<readonly string[]> {
   const protocols =
-    knownProtocols.get(args) ??
-    readCommandLine(args).flatMap((option) => consoleOf(option)?.protocol ?? []);
-  knownProtocols.set(args, protocols);
+    consoleProtocolsByArgs.get(args) ??
+    readCommandLine(args).flatMap((option) => parseConsoleOption(option)?.protocol ?? []);
+  consoleProtocolsByArgs.set(args, protocols);
   const urls: string[] = [];
-  const displays = protocols.includes('VNC') ? await readDisplays(qmp) : [];
+  const displays = protocols.includes('VNC') ? await readVncDisplays(qmp) : [];
   for (const { host, service, family, websocket } of displays.flatMap(({ server }) => server)) {
     const scheme = websocket ? 'ws' : 'vnc';
     if (family === 'unix') urls.push(`${scheme}+unix://${service}`);
@@ -44,10 +44,10 @@ export async function readConsoles(
   if (!protocols.includes('SPICE')) return urls;
   const { host = '', port, 'tls-port': tlsPort } = await qmp.ask<SpiceServer>('query-spice');
   if (host.startsWith('/')) return [...urls, `spice+unix://${host}`];
-  const at = (to: number): string =>
+  const formatAddress = (to: number): string =>
     formatEndpoint({ host: host.replace('*', '0.0.0.0'), port: to });
-  if (port) urls.push(`spice://${at(port)}`);
-  if (tlsPort) urls.push(`spice+tls://${at(tlsPort)}`);
+  if (port) urls.push(`spice://${formatAddress(port)}`);
+  if (tlsPort) urls.push(`spice+tls://${formatAddress(tlsPort)}`);
   return urls;
 }
 
@@ -57,34 +57,35 @@ export async function withCurrentDisplays(
   args: readonly string[],
 ): Promise<readonly string[]> {
   const options = readCommandLine(args);
-  if (!options.some((option) => consoleOf(option)?.protocol === 'VNC')) return args;
-  const displays = await readDisplays(qmp);
-  const consoleIds = options.map((option) => consoleOf(option)?.id);
+  if (!options.some((option) => parseConsoleOption(option)?.protocol === 'VNC')) return args;
+  const displays = await readVncDisplays(qmp);
+  const consoleIds = options.map((option) => parseConsoleOption(option)?.id);
   // QEMU lists its displays in the order of the command line.
-  const unnamed = displays.filter(({ id }) => !consoleIds.includes(id));
-  const current = (option: CommandOption): CommandOption => {
-    const configuredConsole = consoleOf(option);
+  const unnamedDisplays = displays.filter(({ id }) => !consoleIds.includes(id));
+  const withCurrentEndpoints = (option: CommandOption): CommandOption => {
+    const configuredConsole = parseConsoleOption(option);
     if (configuredConsole?.protocol !== 'VNC') return option;
-    const display = displays.find(({ id }) => id === configuredConsole.id) ?? unnamed.shift();
+    const display =
+      displays.find(({ id }) => id === configuredConsole.id) ?? unnamedDisplays.shift();
     if (display === undefined) return option;
-    const tcp = display.server.filter(({ family }) => family.startsWith('ipv'));
+    const tcpListeners = display.server.filter(({ family }) => family.startsWith('ipv'));
     const [main, extra] = [
-      endpointOf(configuredConsole.main, tcp, false),
-      endpointOf(configuredConsole.extra, tcp, true),
+      listeningEndpointOf(configuredConsole.mainEndpoint, tcpListeners, false),
+      listeningEndpointOf(configuredConsole.secondaryEndpoint, tcpListeners, true),
     ] as const;
     const isSame =
       JSON.stringify([main, extra]) ===
-      JSON.stringify([configuredConsole.main, configuredConsole.extra]);
+      JSON.stringify([configuredConsole.mainEndpoint, configuredConsole.secondaryEndpoint]);
     return isSame ? option : configuredConsole.at(main, extra);
   };
-  return writeCommandLine(options.map(current));
+  return writeCommandLine(options.map(withCurrentEndpoints));
 }
 
-function readDisplays(qmp: QmpClient): Promise<readonly VncDisplay[]> {
+function readVncDisplays(qmp: QmpClient): Promise<readonly VncDisplay[]> {
   return qmp.ask('query-vnc-servers');
 }
 
-function endpointOf(
+function listeningEndpointOf(
   configuredConsole: Endpoint | null,
   all: readonly VncListener[],
   isWebsocket: boolean,

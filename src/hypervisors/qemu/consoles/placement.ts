@@ -2,10 +2,10 @@
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import { isLoopback, isTaken, ownAddress } from '../../vmm/host/addresses.ts';
-import { consoleOf, type Endpoint, formatEndpoint, VNC_BASE_PORT } from './arguments.ts';
+import { isAddressInUse, isLoopback, localListenAddressFor } from '../../vmm/host/addresses.ts';
+import { type Endpoint, formatEndpoint, parseConsoleOption, VNC_BASE_PORT } from './arguments.ts';
 
-const PORTS_TRIED = 1000;
+const PORT_ATTEMPTS_MAX = 1000;
 const PORT_MAX = 65_535;
 
 /** The ports of QEMUs that are still starting, such as those of one evacuation. */
@@ -19,7 +19,7 @@ interface ConsoleRequest {
 }
 
 /** Calls `launch` with the rewritten arguments, and keeps their ports from other VMs until it ends. */
-export async function withConsoles<T>(
+export async function withConsolePortsReserved<T>(
   { vm, args, warnings }: ConsoleRequest,
   launch: (args: readonly string[]) => Promise<T>,
 ): Promise<T> {
@@ -34,7 +34,7 @@ export async function withConsoles<T>(
 class ConsolePlacement {
   readonly #vm: string;
   readonly #warnings: WarningCollector | null;
-  readonly #ports: number[] = [];
+  readonly #ownReservedPorts: number[] = [];
 
   constructor(vm: string, warnings: WarningCollector | null) {
     this.#vm = vm;
@@ -43,37 +43,45 @@ class ConsolePlacement {
 
   async place(args: readonly string[]): Promise<readonly string[]> {
     const options = readCommandLine(args);
-    const placed: CommandOption[] = [];
-    for (const option of options) placed.push(await this.#placeOption(option));
-    return placed.every((option, at) => option === options[at]) ? args : writeCommandLine(placed);
+    const placedOptions: CommandOption[] = [];
+    for (const option of options) placedOptions.push(await this.#placeOption(option));
+    return placedOptions.every((option, at) => option === options[at])
+      ? args
+      : writeCommandLine(placedOptions);
   }
 
   release(): void {
-    for (const port of this.#ports.splice(0)) reservedPorts.delete(port);
+    for (const port of this.#ownReservedPorts.splice(0)) reservedPorts.delete(port);
   }
 
   async #placeOption(option: CommandOption): Promise<CommandOption> {
-    const configuredConsole = consoleOf(option);
+    const configuredConsole = parseConsoleOption(option);
     if (configuredConsole === null) return option;
-    const second = configuredConsole.protocol === 'VNC' ? 'VNC websocket' : 'SPICE TLS port';
+    const secondaryLabel =
+      configuredConsole.protocol === 'VNC' ? 'VNC websocket' : 'SPICE TLS port';
     const main =
-      configuredConsole.main &&
-      (await this.#placeEndpoint(`${configuredConsole.protocol} console`, configuredConsole.main));
+      configuredConsole.mainEndpoint &&
+      (await this.#placeEndpoint(
+        `${configuredConsole.protocol} console`,
+        configuredConsole.mainEndpoint,
+      ));
     const extra =
-      configuredConsole.extra && (await this.#placeEndpoint(second, configuredConsole.extra));
-    if (main === configuredConsole.main && extra === configuredConsole.extra) return option;
+      configuredConsole.secondaryEndpoint &&
+      (await this.#placeEndpoint(secondaryLabel, configuredConsole.secondaryEndpoint));
+    if (main === configuredConsole.mainEndpoint && extra === configuredConsole.secondaryEndpoint)
+      return option;
     if (configuredConsole.hasMoreAddresses)
       this.#warnings?.warn('of the addresses of the VNC console, only the last one is kept');
     return configuredConsole.at(main, extra);
   }
 
   async #placeEndpoint(what: string, requestedEndpoint: Endpoint): Promise<Endpoint> {
-    const host = await ownAddress(requestedEndpoint.host);
+    const host = await localListenAddressFor(requestedEndpoint.host);
     const freeEndpoint = { host, port: await this.#freePort(what, host, requestedEndpoint.port) };
     const display =
       what === 'VNC console' ? ` (display :${freeEndpoint.port - VNC_BASE_PORT})` : '';
-    const place = host === '' ? `port ${freeEndpoint.port}` : formatEndpoint(freeEndpoint);
-    const fact = `the ${what} listens on ${place}${display} at the destination`;
+    const addressText = host === '' ? `port ${freeEndpoint.port}` : formatEndpoint(freeEndpoint);
+    const listeningNote = `the ${what} listens on ${addressText}${display} at the destination`;
     const reasons = [
       ...(freeEndpoint.port === requestedEndpoint.port
         ? []
@@ -82,21 +90,22 @@ class ConsolePlacement {
         ? [`that host has no address in the network of ${requestedEndpoint.host}`]
         : []),
     ];
-    if (reasons.length === 0) this.#warnings?.setNote(`console ${this.#ports.length}`, fact);
-    else this.#warnings?.warn(`${fact}, because ${reasons.join(' and ')}`);
+    if (reasons.length === 0)
+      this.#warnings?.setNote(`console ${this.#ownReservedPorts.length}`, listeningNote);
+    else this.#warnings?.warn(`${listeningNote}, because ${reasons.join(' and ')}`);
     return host === requestedEndpoint.host && freeEndpoint.port === requestedEndpoint.port
       ? requestedEndpoint
       : freeEndpoint;
   }
 
   async #freePort(what: string, host: string, first: number): Promise<number> {
-    const last = Math.min(first + PORTS_TRIED - 1, PORT_MAX);
+    const last = Math.min(first + PORT_ATTEMPTS_MAX - 1, PORT_MAX);
     for (let port = first; port <= last; port += 1) {
       if (reservedPorts.has(port)) continue;
       reservedPorts.add(port);
-      if (await isTaken(host, port)) reservedPorts.delete(port);
+      if (await isAddressInUse(host, port)) reservedPorts.delete(port);
       else {
-        this.#ports.push(port);
+        this.#ownReservedPorts.push(port);
         return port;
       }
     }

@@ -25,19 +25,27 @@ export interface GuestCpu {
 /** A CPU model's properties, as `query-cpu-model-expansion` gives them. */
 export type CpuProperties = Readonly<Record<string, unknown>>;
 
-const IDENTITY = ['vendor', 'family', 'model', 'stepping', 'model-id', 'min-level', 'min-xlevel'];
+const CPU_IDENTITY_PROPERTIES = [
+  'vendor',
+  'family',
+  'model',
+  'stepping',
+  'model-id',
+  'min-level',
+  'min-xlevel',
+];
 /**
  * CPUID flags that are left out of a guest's feature list: they follow from the number of vCPUs,
  * and only some QEMU releases report them.
  */
-const TOPOLOGY: ReadonlySet<string> = new Set(['ht', 'cmp-legacy']);
+const TOPOLOGY_FEATURES: ReadonlySet<string> = new Set(['ht', 'cmp-legacy']);
 const FEATURES_MAX = 2048;
 
-const name = z.string().regex(/^\w[\w.-]{0,63}$/);
+const cpuNameSchema = z.string().regex(/^\w[\w.-]{0,63}$/);
 const schema: z.ZodType<GuestCpu> = z.object({
-  model: name,
+  model: cpuNameSchema,
   type: z.string(),
-  features: z.array(name).max(FEATURES_MAX),
+  features: z.array(cpuNameSchema).max(FEATURES_MAX),
   identity: z.record(z.string(), z.union([z.string().regex(/^[^\0]{0,64}$/), z.number()])),
   hostAddressBits: z.number().int().min(32).max(64).nullable(),
 });
@@ -55,22 +63,26 @@ export function asGuestCpu(value: unknown): GuestCpu | null {
 export async function readGuestCpu(qmp: QmpClient): Promise<GuestCpu | null> {
   const [first] = await qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast');
   if (first === undefined) return null;
-  const get = <T>(property: string): Promise<T> =>
+  const getCpuProperty = <T>(property: string): Promise<T> =>
     qmp.ask<T>('qom-get', { path: first['qom-path'], property });
-  const type = await get<string>('type');
+  const type = await getCpuProperty<string>('type');
   const model = /^(.+)-(?:x86_64|i386)-cpu$/.exec(type)?.[1];
   if (model === undefined) return null;
-  const [expansion, unavailable, hasHostBits, bits, identity] = await Promise.all([
+  const [expansion, unavailable, usesHostPhysBits, bits, identity] = await Promise.all([
     qmp.ask<{ readonly model: { readonly props: CpuProperties } }>('query-cpu-model-expansion', {
       type: 'static',
       model: { name: model },
     }),
-    get<readonly string[]>('unavailable-features'),
-    get<boolean>('host-phys-bits'),
-    get<number>('phys-bits'),
+    getCpuProperty<readonly string[]>('unavailable-features'),
+    getCpuProperty<boolean>('host-phys-bits'),
+    getCpuProperty<number>('phys-bits'),
     // Read these properties from the live CPU: for the model `max`, `query-cpu-model-expansion`
     // omits the family and stepping, which QEMU fills in only when it creates the CPU.
-    Promise.all(IDENTITY.map(async (key) => [key, await get<string | number>(key)] as const)),
+    Promise.all(
+      CPU_IDENTITY_PROPERTIES.map(
+        async (key) => [key, await getCpuProperty<string | number>(key)] as const,
+      ),
+    ),
   ]);
   const { props } = expansion.model;
   return {
@@ -78,12 +90,12 @@ export async function readGuestCpu(qmp: QmpClient): Promise<GuestCpu | null> {
     type,
     features: enabledFeatures(props).filter((feature) => !unavailable.includes(feature)),
     identity: Object.fromEntries(identity),
-    hostAddressBits: hasHostBits ? bits : null,
+    hostAddressBits: usesHostPhysBits ? bits : null,
   };
 }
 
 /** The features that are on, sorted. */
 export function enabledFeatures(properties: CpuProperties): readonly string[] {
   const names = Object.keys(properties).filter((key) => properties[key] === true);
-  return names.filter((key) => !TOPOLOGY.has(key)).sort();
+  return names.filter((key) => !TOPOLOGY_FEATURES.has(key)).sort();
 }

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import type { CpuNeeds } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
-import { textOf } from '../../vmm/find-process.ts';
+import { readTextOrEmpty } from '../../vmm/find-process.ts';
 import { type CpuProperties, enabledFeatures, type GuestCpu } from './guest-cpu.ts';
 
 const PROBE_TIMEOUT_MS = 30_000;
@@ -13,7 +13,7 @@ const ADDRESS_BITS_MIN = 32;
  * as a feature, `phys-bits=N`, which every host with at least N bits offers.
  */
 export function cpuNeeds(cpu: GuestCpu, accelerator: string): CpuNeeds {
-  const width = cpu.hostAddressBits === null ? [] : [widthFeature(cpu.hostAddressBits)];
+  const width = cpu.hostAddressBits === null ? [] : [physBitsFeature(cpu.hostAddressBits)];
   return { kind: featureListKey(accelerator, cpu.model), features: [...cpu.features, ...width] };
 }
 
@@ -26,8 +26,8 @@ export async function hostCpuFeatures(
   qemu: QemuBinary,
 ): Promise<Record<string, readonly string[]>> {
   const [tcg, kvm] = await Promise.all([
-    probe(qemu, 'tcg', ['max']),
-    probe(qemu, 'kvm', ['max', 'host']),
+    probeCpuFeatures(qemu, 'tcg', ['max']),
+    probeCpuFeatures(qemu, 'kvm', ['max', 'host']),
   ]);
   // If QEMU does not even start under TCG, its failure says nothing about KVM.
   return Object.values(tcg).some((features) => features.length > 0) ? { ...tcg, ...kvm } : {};
@@ -42,7 +42,7 @@ function featureListKey(accelerator: string, model: string): string {
   return model === 'host' ? `${accelerator} host` : accelerator;
 }
 
-function probe(
+function probeCpuFeatures(
   qemu: QemuBinary,
   accelerator: string,
   models: readonly string[],
@@ -57,14 +57,15 @@ function probe(
     id: name,
   }));
   const commands = [{ execute: 'qmp_capabilities' }, ...queries, { execute: 'quit' }];
-  const widths = accelerator === 'kvm' ? hostWidths() : [];
+  const physBitsFeatures = accelerator === 'kvm' ? hostPhysBitsFeatures() : [];
   return new Promise((resolve) => {
-    const all = [...args, '-display', 'none', '-qmp', 'stdio'];
-    const child = execFile(qemu.binary, all, options, (error, stdout) => {
+    const probeArgs = [...args, '-display', 'none', '-qmp', 'stdio'];
+    const child = execFile(qemu.binary, probeArgs, options, (error, stdout) => {
       const found = models.flatMap((model) => {
         const kind = featureListKey(accelerator, model);
         const properties = parseProbeReply(stdout, model);
-        if (properties !== null) return [[kind, [...enabledFeatures(properties), ...widths]]];
+        if (properties !== null)
+          return [[kind, [...enabledFeatures(properties), ...physBitsFeatures]]];
         return error?.code === 1 ? [[kind, []]] : [];
       });
       resolve(Object.fromEntries(found));
@@ -85,12 +86,12 @@ function parseProbeReply(stdout: string, id: string): CpuProperties | null {
   return null;
 }
 
-function hostWidths(): readonly string[] {
-  const bits = Number(/(\d+) bits physical/.exec(textOf('/proc/cpuinfo'))?.[1] ?? 0);
+function hostPhysBitsFeatures(): readonly string[] {
+  const bits = Number(/(\d+) bits physical/.exec(readTextOrEmpty('/proc/cpuinfo'))?.[1] ?? 0);
   const length = Math.max(0, bits - ADDRESS_BITS_MIN + 1);
-  return Array.from({ length }, (_, index) => widthFeature(ADDRESS_BITS_MIN + index));
+  return Array.from({ length }, (_, index) => physBitsFeature(ADDRESS_BITS_MIN + index));
 }
 
-function widthFeature(bits: number): string {
+function physBitsFeature(bits: number): string {
   return `phys-bits=${bits}`;
 }

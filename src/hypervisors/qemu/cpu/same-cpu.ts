@@ -8,25 +8,29 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
 import type { GuestCpu } from './guest-cpu.ts';
 
-/** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `found`, lacks anything of the source's. */
-export function refuseLesserCpu(vm: string, wanted: GuestCpu, found: GuestCpu): void {
+/** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `destinationCpu`, lacks anything of the source's. */
+export function refuseLesserCpu(vm: string, sourceCpu: GuestCpu, destinationCpu: GuestCpu): void {
   const hint = `Choose a host that has them (see: dwcp explain ${shellQuote(vm)}), or restart the VM with a -cpu model that both hosts provide.`;
-  const missing = subtractFeatures(wanted.features, found.features);
+  const missing = subtractFeatures(sourceCpu.features, destinationCpu.features);
   if (missing.length > 0) {
     const what = `the destination lacks CPU features that "${vm}" has: ${missing.join(', ')}`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint });
   }
-  if (spareAddressBits(wanted, found) >= 0) return;
-  const what = `incompatible CPUs: "${vm}" has ${wanted.hostAddressBits} physical address bits (phys-bits), and the destination's CPU has ${found.hostAddressBits}`;
+  if (spareAddressBits(sourceCpu, destinationCpu) >= 0) return;
+  const what = `incompatible CPUs: "${vm}" has ${sourceCpu.hostAddressBits} physical address bits (phys-bits), and the destination's CPU has ${destinationCpu.hostAddressBits}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
-    hint: `Choose another host, or restart the VM with host-phys-bits-limit=${found.hostAddressBits} in its -cpu.`,
+    hint: `Choose another host, or restart the VM with host-phys-bits-limit=${destinationCpu.hostAddressBits} in its -cpu.`,
   });
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` unless both CPUs have the same features. */
-export function refuseOtherCpu(vm: string, wanted: GuestCpu, found: GuestCpu): void {
-  refuseLesserCpu(vm, wanted, found);
-  const added = subtractFeatures(found.features, wanted.features);
+export function refuseDifferentCpuFeatures(
+  vm: string,
+  sourceCpu: GuestCpu,
+  destinationCpu: GuestCpu,
+): void {
+  refuseLesserCpu(vm, sourceCpu, destinationCpu);
+  const added = subtractFeatures(destinationCpu.features, sourceCpu.features);
   if (added.length === 0) return;
   const what = `the CPU of "${vm}" must not change in a migration, but QEMU on the destination would add CPU features that it cannot hide: ${added.join(', ')}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
@@ -35,31 +39,33 @@ export function refuseOtherCpu(vm: string, wanted: GuestCpu, found: GuestCpu): v
 }
 
 /**
- * The arguments to append to the VM's `args` to turn the CPU `found` into `wanted`; empty if the
+ * The arguments to append to the VM's `args` to turn the CPU `destinationCpu` into `sourceCpu`; empty if the
  * CPUs are the same. They apply to this host only, because another QEMU may not know the feature
  * names.
  */
-export function maskingArguments(
+export function cpuMaskingArguments(
   args: readonly string[],
-  wanted: GuestCpu,
-  found: GuestCpu,
+  sourceCpu: GuestCpu,
+  destinationCpu: GuestCpu,
 ): readonly string[] {
   const configuredCpu =
-    readCommandLine(args).findLast(({ name }) => name === 'cpu')?.value ?? found.model;
+    readCommandLine(args).findLast(({ name }) => name === 'cpu')?.value ?? destinationCpu.model;
   // Turn features off with the spelling `-feature`. Only that spelling overrides a `+feature` in
   // the VM's arguments, which the source's host may have been unable to provide.
-  const masks = subtractFeatures(found.features, wanted.features).map((feature) => `-${feature}`);
-  if (spareAddressBits(wanted, found) > 0) {
-    masks.push(`host-phys-bits-limit=${wanted.hostAddressBits}`);
+  const masks = subtractFeatures(destinationCpu.features, sourceCpu.features).map(
+    (feature) => `-${feature}`,
+  );
+  if (spareAddressBits(sourceCpu, destinationCpu) > 0) {
+    masks.push(`host-phys-bits-limit=${sourceCpu.hostAddressBits}`);
   }
   // QEMU derives the family, model and stepping of `max` together, so set either all identity
   // properties or none.
-  const keys = Object.keys(found.identity).filter((key) => key in wanted.identity);
-  const isSame = keys.every((key) => wanted.identity[key] === found.identity[key]);
+  const keys = Object.keys(destinationCpu.identity).filter((key) => key in sourceCpu.identity);
+  const isSame = keys.every((key) => sourceCpu.identity[key] === destinationCpu.identity[key]);
   // Set these properties with `-global`, because a CPU brand string may contain a comma, which
   // `-cpu` cannot escape.
   const globals = (isSame ? [] : keys).map((property) => {
-    const settings = { driver: found.type, property, value: wanted.identity[property] };
+    const settings = { driver: destinationCpu.type, property, value: sourceCpu.identity[property] };
     return { name: 'global', value: String(Settings.of(settings, false)) };
   });
   const cpu =
@@ -67,9 +73,9 @@ export function maskingArguments(
   return writeCommandLine([...globals, ...cpu]);
 }
 
-function spareAddressBits(wanted: GuestCpu, found: GuestCpu): number {
-  if (wanted.hostAddressBits === null || found.hostAddressBits === null) return 0;
-  return found.hostAddressBits - wanted.hostAddressBits;
+function spareAddressBits(sourceCpu: GuestCpu, destinationCpu: GuestCpu): number {
+  if (sourceCpu.hostAddressBits === null || destinationCpu.hostAddressBits === null) return 0;
+  return destinationCpu.hostAddressBits - sourceCpu.hostAddressBits;
 }
 
 function subtractFeatures(

@@ -5,50 +5,56 @@
 import { statSync } from 'node:fs';
 import { DwcpError } from '../../../util/errors.ts';
 import { type RamFile, type RamPath, totalSizeBytes } from '../../vmm/direct/ram-files.ts';
-import { usageOf } from '../../vmm/memory.ts';
+import { smapsEntriesOf } from '../../vmm/memory.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 
 /** A refusal then comes after pages were sent and tracked, which a small VM's copy does not repay. */
-const EARLY_BYTES_MIN = 512 * 2 ** 20;
+const EARLY_FILL_RAM_BYTES_MIN = 512 * 2 ** 20;
 /** The options with which a PC's QEMU touches RAM as it starts. Other machines always may write. */
-const ALLOCATES_RAM = /prealloc|mem-lock|mlock/;
-const WRITES_RAM = /\bloader\b/;
+const PREALLOCATING_ARG_PATTERN = /prealloc|mem-lock|mlock/;
+const RAM_WRITING_ARG_PATTERN = /\bloader\b/;
 
 /** Set once a QEMU has touched its RAM against expectation. */
 let hasQemuTouchedRam = false;
 
 function leavesRamZeroed({ vm, args }: DestinationParameters): boolean {
   const isPc = vm?.machine.startsWith('pc-') === true;
-  return isPc && !hasQemuTouchedRam && !args.some((arg) => WRITES_RAM.test(arg));
+  return isPc && !hasQemuTouchedRam && !args.some((arg) => RAM_WRITING_ARG_PATTERN.test(arg));
 }
 
 /** Whether this QEMU allocates new RAM as it starts, and writes nothing else to it. */
-export function onlyAllocates(parameters: DestinationParameters): boolean {
-  return leavesRamZeroed(parameters) && parameters.args.some((arg) => ALLOCATES_RAM.test(arg));
+export function onlyPreallocatesRam(parameters: DestinationParameters): boolean {
+  return (
+    leavesRamZeroed(parameters) &&
+    parameters.args.some((arg) => PREALLOCATING_ARG_PATTERN.test(arg))
+  );
 }
 
-export function mayFillEarly(
+export function mayFillRamBeforeStart(
   parameters: DestinationParameters,
   files: readonly RamPath[],
 ): boolean {
-  const isLeftAlone = leavesRamZeroed(parameters) && !onlyAllocates(parameters);
+  const isRamUntouchedAtStart = leavesRamZeroed(parameters) && !onlyPreallocatesRam(parameters);
   // Whether this host has the VM's user shows only at the start, and must be known before any page.
-  const isAdmitted = parameters.confinement.account === null;
+  const needsNoAccountCheck = parameters.confinement.account === null;
   return (
-    parameters.awaitsStart && isAdmitted && isLeftAlone && totalSizeBytes(files) >= EARLY_BYTES_MIN
+    parameters.awaitsStart &&
+    needsNoAccountCheck &&
+    isRamUntouchedAtStart &&
+    totalSizeBytes(files) >= EARLY_FILL_RAM_BYTES_MIN
   );
 }
 
-/** Rejects unless the started QEMU has exactly the `filled` files as RAM, and has touched none of it. */
+/** Rejects unless the started QEMU has exactly the `filledFiles` files as RAM, and has touched none of it. */
 export async function checkRamUntouched(
   pid: number,
   ramFiles: readonly RamFile[],
-  filled: readonly RamPath[],
+  filledFiles: readonly RamPath[],
 ): Promise<void> {
-  const isTouched = (await usageOf(pid, ramFiles)).some((entry) =>
+  const isTouched = (await smapsEntriesOf(pid, ramFiles)).some((entry) =>
     RESIDENT_PAGES_PATTERN.test(entry),
   );
-  if (fileIdentityKey(ramFiles) === fileIdentityKey(filled) && !isTouched) return;
+  if (fileIdentityKey(ramFiles) === fileIdentityKey(filledFiles) && !isTouched) return;
   hasQemuTouchedRam = true;
   const what =
     "the destination QEMU used the VM's RAM while it started, and pages were already arriving there";

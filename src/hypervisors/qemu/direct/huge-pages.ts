@@ -2,32 +2,34 @@
 import { fstatSync, readlinkSync, statfsSync, statSync } from 'node:fs';
 import { createRegion, createTransparentRegion, type NativeRegion } from '../../../native.ts';
 import { attempt } from '../../../util/steps.ts';
-import { commandLine, textOf } from '../../vmm/find-process.ts';
+import { commandLine, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { type MappedFile, PAGE_BYTES, sharedFiles } from '../../vmm/memory.ts';
-import { HUGETLBFS, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
+import { HUGETLBFS_MAGIC, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
 
 export const HUGE_PAGE_BYTES: number = 2 ** 21;
-export const SHMEM_SETTING = '/sys/kernel/mm/transparent_hugepage/shmem_enabled';
-const PRIVATE_SETTING = '/sys/kernel/mm/transparent_hugepage/enabled';
-const TMPFS = 0x01021994;
-const NAME = 'dwcp-guest-ram';
+export const THP_SHMEM_SETTING_PATH = '/sys/kernel/mm/transparent_hugepage/shmem_enabled';
+const THP_ENABLED_SETTING_PATH = '/sys/kernel/mm/transparent_hugepage/enabled';
+const TMPFS_MAGIC = 0x01021994;
+const RAM_FILE_NAME = 'dwcp-guest-ram';
 
 /** Whether the part is not from a pool of huge pages, and consists of whole transparent ones. */
-export function suitsHugePages({ sizeBytes, hugePageBytes }: RamPart): boolean {
+export function suitsTransparentHugePages({ sizeBytes, hugePageBytes }: RamPart): boolean {
   return hugePageBytes === 0 && sizeBytes % HUGE_PAGE_BYTES === 0;
 }
 
 /** Creates an unnamed RAM file. Where a tmpfs cannot be mounted it is a memfd, and `shmem_enabled` decides. */
 export function createRamFile(part: RamPart): NativeRegion {
-  const options = { name: NAME, ...part };
-  const huge = suitsHugePages(part) ? attempt(() => createTransparentRegion(options)) : null;
-  return huge?.ok ? huge.value : createRegion(options);
+  const options = { name: RAM_FILE_NAME, ...part };
+  const hugeRegion = suitsTransparentHugePages(part)
+    ? attempt(() => createTransparentRegion(options))
+    : null;
+  return hugeRegion?.ok ? hugeRegion.value : createRegion(options);
 }
 
 /** Says why this process gets no tmpfs with huge pages. Null if it does. */
 export function hugeTmpfsProblem(): string | null {
   const regionOutcome = attempt(() =>
-    createTransparentRegion({ name: NAME, sizeBytes: HUGE_PAGE_BYTES }),
+    createTransparentRegion({ name: RAM_FILE_NAME, sizeBytes: HUGE_PAGE_BYTES }),
   );
   if (!regionOutcome.ok) return regionOutcome.error.message;
   const { blksize } = fstatSync(regionOutcome.value.fd);
@@ -52,18 +54,19 @@ export function hostPageBytes(pid: number): number {
   const file = largest(sharedFiles(pid));
   if (file !== undefined && file.sizeBytes >= (part?.sizeBytes ?? 0)) return pageBytesOf(file);
   const isInFile = args.some((arg) => arg.includes('mem-path'));
-  const isOff = (readSelectedValue(textOf(PRIVATE_SETTING)) ?? 'never') === 'never';
-  return isInFile || isOff ? PAGE_BYTES : HUGE_PAGE_BYTES;
+  const isThpOff =
+    (readSelectedValue(readTextOrEmpty(THP_ENABLED_SETTING_PATH)) ?? 'never') === 'never';
+  return isInFile || isThpOff ? PAGE_BYTES : HUGE_PAGE_BYTES;
 }
 
 function pageBytesOf({ path, address }: MappedFile): number {
   const { type, bsize } = statfsSync(path);
-  if (type === HUGETLBFS) return bsize;
-  if (type !== TMPFS || address % BigInt(HUGE_PAGE_BYTES) !== 0n) return PAGE_BYTES;
+  if (type === HUGETLBFS_MAGIC) return bsize;
+  if (type !== TMPFS_MAGIC || address % BigInt(HUGE_PAGE_BYTES) !== 0n) return PAGE_BYTES;
   // The block size of a file shows huge pages, except those that QEMU gets by asking with madvise.
   const isAdvised =
     readlinkSync(path).startsWith('/memfd:') &&
-    readSelectedValue(textOf(SHMEM_SETTING)) === 'advise';
+    readSelectedValue(readTextOrEmpty(THP_SHMEM_SETTING_PATH)) === 'advise';
   return isAdvised ? HUGE_PAGE_BYTES : statSync(path).blksize;
 }
 

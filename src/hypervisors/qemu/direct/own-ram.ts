@@ -5,7 +5,7 @@
  */
 import { closeSync, openSync } from 'node:fs';
 import { mapRegion, type NativeRegion } from '../../../native.ts';
-import { DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
+import { DEFAULT_DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
 import { isAlive, type ProcessIdentity } from '../../process-control.ts';
 import {
   type CommandOption,
@@ -15,20 +15,20 @@ import {
 } from '../../vmm/command-line.ts';
 import { compareById, type RamPath } from '../../vmm/direct/ram-files.ts';
 import {
-  DESCRIPTORS,
-  isBackend,
-  memdevs,
-  partOf,
+  FD_PATH_PREFIX,
+  isMemoryBackend,
+  parseSizeBytes,
   type RamPart,
-  sizeOf,
+  ramBackendIds,
+  ramPartOf,
 } from '../../vmm/ram-arguments.ts';
-import { createRamFile, HUGE_PAGE_BYTES, suitsHugePages } from './huge-pages.ts';
+import { createRamFile, HUGE_PAGE_BYTES, suitsTransparentHugePages } from './huge-pages.ts';
 
 /** The first inherited descriptor follows stdin, stdout and stderr. */
-const INHERITED_FD = 3;
+const FIRST_INHERITED_FD = 3;
 const MIB = 2 ** 20;
 
-export interface OwnRamUse {
+export interface OwnRamOptions {
   /**
    * True for the destination of a migration. RAM files that the arguments name by path are then
    * replaced by anonymous files too, because those paths belong to the VM's first host.
@@ -44,21 +44,25 @@ export class OwnRam {
   /** QEMU's arguments, rewritten to use this RAM. Other hosts are sent the original arguments. */
   readonly args: readonly string[];
   /** True if the previous QEMU's RAM was reused, including the pages already received. */
-  readonly isTakenOver: boolean;
+  readonly reusesPreviousRam: boolean;
   readonly #regions: readonly NativeRegion[];
-  readonly #ids: readonly string[];
+  readonly #backendIds: readonly string[];
 
-  constructor(args: readonly string[], use: OwnRamUse = {}) {
-    const { isDestination = false, directUnderKvm = DIRECT_UNDER_KVM, former = null } = use;
+  constructor(args: readonly string[], use: OwnRamOptions = {}) {
+    const {
+      isDestination = false,
+      directUnderKvm = DEFAULT_DIRECT_UNDER_KVM,
+      former: previousQemu = null,
+    } = use;
     const options = readCommandLine(args);
-    const wanted =
+    const plan =
       rewriteMemoryBackends(options, isDestination) ?? addDefaultSharedRam(options, directUnderKvm);
-    this.args = wanted === null ? args : writeCommandLine(wanted.options);
-    const files = wanted?.files ?? [];
-    const taken = former === null ? null : mapFormerRam(former, files);
-    this.#ids = files.map(({ id }) => id);
-    this.isTakenOver = taken !== null;
-    this.#regions = taken ?? files.map(createRamFile);
+    this.args = plan === null ? args : writeCommandLine(plan.options);
+    const files = plan?.files ?? [];
+    const reusedRegions = previousQemu === null ? null : mapFormerRam(previousQemu, files);
+    this.#backendIds = files.map(({ id }) => id);
+    this.reusesPreviousRam = reusedRegions !== null;
+    this.#regions = reusedRegions ?? files.map(createRamFile);
   }
 
   /** The descriptors that QEMU must inherit, in order. */
@@ -69,7 +73,7 @@ export class OwnRam {
   /** The files by this process's descriptors, in the order of `findRam`. Valid until `close`. */
   get files(): readonly RamPath[] {
     const files = this.#regions.map(({ fd, sizeBytes }, index) => {
-      return { id: this.#ids[index] ?? '', path: `${DESCRIPTORS}${fd}`, sizeBytes };
+      return { id: this.#backendIds[index] ?? '', path: `${FD_PATH_PREFIX}${fd}`, sizeBytes };
     });
     return files.sort(compareById);
   }
@@ -86,11 +90,14 @@ export class OwnRam {
 }
 
 /** Maps the previous QEMU's RAM files. Null if that process has ended, which frees its RAM. */
-function mapFormerRam(former: ProcessIdentity, files: readonly RamPart[]): NativeRegion[] | null {
+function mapFormerRam(
+  previousQemu: ProcessIdentity,
+  files: readonly RamPart[],
+): NativeRegion[] | null {
   const regions: NativeRegion[] = [];
   try {
     for (const [index, { sizeBytes }] of files.entries()) {
-      const fd = openSync(`/proc/${former.pid}/fd/${INHERITED_FD + index}`, 'r+');
+      const fd = openSync(`/proc/${previousQemu.pid}/fd/${FIRST_INHERITED_FD + index}`, 'r+');
       try {
         regions.push(mapRegion({ fd, sizeBytes, offsetBytes: 0 }));
       } finally {
@@ -98,7 +105,7 @@ function mapFormerRam(former: ProcessIdentity, files: readonly RamPart[]): Nativ
       }
     }
     // Check only after opening the files that the PID still belongs to the previous QEMU.
-    if (isAlive(former)) return regions;
+    if (isAlive(previousQemu)) return regions;
   } catch {
     // Fall back to fresh RAM, which only means sending all memory again.
   }
@@ -106,12 +113,12 @@ function mapFormerRam(former: ProcessIdentity, files: readonly RamPart[]): Nativ
   return null;
 }
 
-interface WantedRam {
+interface SharedRamPlan {
   readonly options: readonly CommandOption[];
-  readonly files: readonly Backend[];
+  readonly files: readonly RamBackend[];
 }
 
-interface Backend extends RamPart {
+interface RamBackend extends RamPart {
   readonly id: string;
 }
 
@@ -122,16 +129,16 @@ interface Backend extends RamPart {
 function rewriteMemoryBackends(
   options: readonly CommandOption[],
   isDestination: boolean,
-): WantedRam | null {
-  const files: Backend[] = [];
-  const { machine, modules } = memdevs(options);
+): SharedRamPlan | null {
+  const files: RamBackend[] = [];
+  const { machine, modules } = ramBackendIds(options);
   const ram = new Set([...machine, ...modules]);
-  const placed = options.map((option) => {
-    if (!isBackend(option)) return option;
+  const rewrittenOptions = options.map((option) => {
+    if (!isMemoryBackend(option)) return option;
     const settings = Settings.read(option.value ?? '', 'qom-type');
     const id = settings.get('id') ?? '';
-    const isOurs = ram.has(id) && mayReplace(settings, isDestination);
-    const file = isOurs ? partOf(settings) : null;
+    const isReplaceable = ram.has(id) && mayReplaceBackend(settings, isDestination);
+    const file = isReplaceable ? ramPartOf(settings) : null;
     if (file === null) return option;
     files.push({ ...file, id });
     const aligned = settings.get('align') === null ? { align: alignmentOf(file) } : {};
@@ -143,13 +150,13 @@ function rewriteMemoryBackends(
       ),
     };
   });
-  const count = options.filter(isBackend).length;
-  return files.length > 0 && files.length === count ? { options: placed, files } : null;
+  const count = options.filter(isMemoryBackend).length;
+  return files.length > 0 && files.length === count ? { options: rewrittenOptions, files } : null;
 }
 
-function mayReplace(settings: Settings, isDestination: boolean): boolean {
+function mayReplaceBackend(settings: Settings, isDestination: boolean): boolean {
   const type = settings.get('qom-type');
-  const isInherited = settings.get('mem-path')?.startsWith(DESCRIPTORS) === true;
+  const isInherited = settings.get('mem-path')?.startsWith(FD_PATH_PREFIX) === true;
   const isFile = type === 'memory-backend-file' && (isDestination || isInherited);
   // Unlike a file, a memfd is shared by default.
   if (type === 'memory-backend-memfd') return settings.isOn('share') || !settings.has('share');
@@ -160,7 +167,7 @@ function mayReplace(settings: Settings, isDestination: boolean): boolean {
 function inheritedFileSettings(index: number): Readonly<Record<string, string | null>> {
   return {
     'qom-type': 'memory-backend-file',
-    'mem-path': `${DESCRIPTORS}${INHERITED_FD + index}`,
+    'mem-path': `${FD_PATH_PREFIX}${FIRST_INHERITED_FD + index}`,
     seal: null,
     hugetlb: null,
     hugetlbsize: null,
@@ -169,7 +176,7 @@ function inheritedFileSettings(index: number): Readonly<Record<string, string | 
 
 /** QEMU aligns a file only to its small pages, and the kernel then cannot map huge ones. */
 function alignmentOf(file: RamPart): number | null {
-  return suitsHugePages(file) ? HUGE_PAGE_BYTES : null;
+  return suitsTransparentHugePages(file) ? HUGE_PAGE_BYTES : null;
 }
 
 /**
@@ -181,16 +188,16 @@ function alignmentOf(file: RamPart): number | null {
 function addDefaultSharedRam(
   options: readonly CommandOption[],
   directUnderKvm: boolean,
-): WantedRam | null {
+): SharedRamPlan | null {
   const machine = options.filter(({ name }) => name === 'machine' || name === 'M');
-  const types = machine.map(({ value }) => Settings.read(value ?? '', 'type'));
-  const type = types.findLast((each) => each.get('type') !== null)?.get('type') ?? 'pc';
+  const machineSettings = machine.map(({ value }) => Settings.read(value ?? '', 'type'));
+  const type = machineSettings.findLast((each) => each.get('type') !== null)?.get('type') ?? 'pc';
   const isRamConfigured =
-    options.some((option) => isBackend(option) || RAM_LAYOUT_OPTIONS.has(option.name)) ||
-    types.some((each) => each.get('memory-backend') !== null) ||
+    options.some((option) => isMemoryBackend(option) || RAM_LAYOUT_OPTIONS.has(option.name)) ||
+    machineSettings.some((each) => each.get('memory-backend') !== null) ||
     (!directUnderKvm && options.some(asksForKvm));
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
-  const sizeBytes = sizeOf(Settings.read(memory, 'size').get('size') ?? '', MIB);
+  const sizeBytes = parseSizeBytes(Settings.read(memory, 'size').get('size') ?? '', MIB);
   if (isRamConfigured || !/^(?:pc|q35)/.test(type) || sizeBytes === null) return null;
   const file = { id: 'pc.ram', sizeBytes, hugePageBytes: 0 };
   const backendOptions = { id: file.id, size: String(sizeBytes), share: 'on' };

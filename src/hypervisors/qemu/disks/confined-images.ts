@@ -7,7 +7,7 @@ import { dirname } from 'node:path';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { chownImage, filesOpenIn } from '../../image-files.ts';
+import { chownImage, openFdPathsOf } from '../../image-files.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -17,16 +17,21 @@ import {
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
-import { type Account, findUnwritableFiles, idsOf, nameOf } from '../../vmm/host/account.ts';
+import {
+  type Account,
+  effectiveIdsOf,
+  findUnwritableFiles,
+  formatNamedId,
+} from '../../vmm/host/account.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { cannotAccessDataDirectory, isChrooted } from '../confinement/confinement.ts';
 import { makeSearchable } from '../host-files/directories.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 
-const AUTO = 'auto-read-only';
+const AUTO_READ_ONLY_KEY = 'auto-read-only';
 
-export function writtenImages(drives: readonly DriveDefinition[]): readonly string[] {
+export function writableImageFiles(drives: readonly DriveDefinition[]): readonly string[] {
   return drives.flatMap(({ medium }) =>
     medium === null || medium.isReadOnly ? [] : imageFile(medium.file),
   );
@@ -39,33 +44,39 @@ export function withoutImageReopening(
 ): readonly string[] {
   const options = readCommandLine(args).map((option) => {
     const settings = blockSettings(option);
-    if (settings === null || !reopens(option, settings)) return option;
+    if (settings === null || !reopensImage(option, settings)) return option;
     const isNode = option.name === 'blockdev';
     const isWanted = isNode
       ? settings.texts().some((text) => images.includes(text))
       : ['file', 'file.filename', 'file.file.filename'].some((key) => settings.get(key));
     if (!isWanted) return option;
-    const value = settings.without((key) => key === `file.${AUTO}`).with({ [AUTO]: 'off' });
+    const value = settings
+      .without((key) => key === `file.${AUTO_READ_ONLY_KEY}`)
+      .with({ [AUTO_READ_ONLY_KEY]: 'off' });
     return { name: isNode ? 'blockdev' : 'drive', value: String(value) };
   });
   return writeCommandLine(options);
 }
 
 /** Refuses a source that would fail at its switchover, after all memory has been copied. */
-export async function checkReopening(vm: string, pid: number, qmp: QmpClient): Promise<void> {
-  const ids = idsOf(pid);
+export async function checkImagesReopenable(
+  vm: string,
+  pid: number,
+  qmp: QmpClient,
+): Promise<void> {
+  const ids = effectiveIdsOf(pid);
   if (ids === null || !cannotAccessDataDirectory(pid) || process.geteuid?.() !== 0) return;
-  const safe = readCommandLine(commandLine(pid).slice(1)).flatMap((option) => {
+  const neverReopenedFiles = readCommandLine(commandLine(pid).slice(1)).flatMap((option) => {
     const settings = blockSettings(option);
-    return settings === null || reopens(option, settings) ? [] : settings.texts();
+    return settings === null || reopensImage(option, settings) ? [] : settings.texts();
   });
   const isAtRisk = (file: string): boolean =>
-    /^\/(?!dev\/fdset)/.test(file) && !safe.includes(file);
+    /^\/(?!dev\/fdset)/.test(file) && !neverReopenedFiles.includes(file);
   const drives = await readDrives(qmp, workingDirectoryOf(pid));
   const [file] = await findUnwritableFiles(
     ids,
     `/proc/${pid}/root`,
-    writtenImages(drives).filter(isAtRisk),
+    writableImageFiles(drives).filter(isAtRisk),
   );
   if (file === undefined) return;
   const { uid } = ids;
@@ -74,7 +85,7 @@ export async function checkReopening(vm: string, pid: number, qmp: QmpClient): P
     ? `Mount the image under the same path in QEMU's chroot, writable for user ${uid}.`
     : `Run "chown ${uid} ${shellQuote(file)}", and let that user enter the directories above it.`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: `${remedy} A drive that is started with ${AUTO}=off does not need this.`,
+    hint: `${remedy} A drive that is started with ${AUTO_READ_ONLY_KEY}=off does not need this.`,
   });
 }
 
@@ -82,7 +93,7 @@ export async function checkReopening(vm: string, pid: number, qmp: QmpClient): P
  * Refuses to start a VM on another user's image. A definition names its user, and that name may
  * have another number on this host than where the image was written.
  */
-export async function checkOwners(
+export async function checkImageOwners(
   vm: string,
   account: Account,
   args: readonly string[],
@@ -97,11 +108,11 @@ export async function checkOwners(
   });
   const { user, group, groups } = account;
   const ownerOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.uid ?? 0;
-  const foreign = images.filter((file) => ![0, user.id].includes(ownerOf(file)));
+  const otherUsersImages = images.filter((file) => ![0, user.id].includes(ownerOf(file)));
   const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
-  const [file] = await findUnwritableFiles(ids, '/', foreign);
+  const [file] = await findUnwritableFiles(ids, '/', otherUsersImages);
   if (file === undefined) return;
-  const what = `"${vm}" would run as user ${nameOf(user)} on this host, but its disk ${file} belongs to user ${ownerOf(file)}`;
+  const what = `"${vm}" would run as user ${formatNamedId(user)} on this host, but its disk ${file} belongs to user ${ownerOf(file)}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: 'Give the user the same number on every host, or give the image to that user.',
   });
@@ -111,16 +122,16 @@ export async function checkOwners(
  * Gives the VM's user the images that migrations created for it on this host, so that QEMU can open
  * them again for a snapshot. Only this host's own records choose the files, never a peer.
  */
-export function handOverImages(dataDir: string, vm: string, pid: number): void {
-  const ids = idsOf(pid);
+export function chownImagesToVmUser(dataDir: string, vm: string, pid: number): void {
+  const ids = effectiveIdsOf(pid);
   if (ids === null || ids.uid === 0 || process.geteuid?.() !== 0) return;
   const records = new ImageRecords(dataDir);
   const directory = records.directoryOf(vm);
-  for (const { file, state } of records.recordsOfFiles(filesOpenIn(pid) ?? [], vm)) {
+  for (const { file, state } of records.recordsOfFiles(openFdPathsOf(pid) ?? [], vm)) {
     if (state !== 'here' || !lstatSync(file).isFile()) continue;
     chownImage(file, ids);
     if (dirname(file) !== directory) continue;
-    for (const above of [dataDir, dirname(directory), directory]) makeSearchable(above);
+    for (const ancestor of [dataDir, dirname(directory), directory]) makeSearchable(ancestor);
   }
 }
 
@@ -129,7 +140,9 @@ function blockSettings(option: CommandOption): Settings | null {
   return Settings.read(option.value ?? '', 'driver').flat();
 }
 
-function reopens({ name }: CommandOption, settings: Settings): boolean {
-  const key = [`file.${AUTO}`, AUTO].find((each) => settings.get(each) !== null);
+function reopensImage({ name }: CommandOption, settings: Settings): boolean {
+  const key = [`file.${AUTO_READ_ONLY_KEY}`, AUTO_READ_ONLY_KEY].find(
+    (each) => settings.get(each) !== null,
+  );
   return key === undefined ? name !== 'blockdev' : settings.isOn(key);
 }

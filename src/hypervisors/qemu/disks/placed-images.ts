@@ -21,7 +21,7 @@ import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
 import { configuredNodes, nodeSettings, withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
-import { DROP_CACHE } from '../launch/page-cache.ts';
+import { DROP_CACHE_KEY } from '../launch/page-cache.ts';
 import { checkArguments } from '../launch-arguments.ts';
 
 type Launch = GuestDescription['launch'];
@@ -35,11 +35,11 @@ const FILE_KEY_PATTERN = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
  * arguments and the expected VM definition are rewritten, so that comparing the started QEMU with
  * the definition catches any path missed in the arguments.
  */
-export function withImages(launch: Launch, images: readonly PlacedImage[]): Launch {
+export function withLocalImagePaths(launch: Launch, images: readonly PlacedImage[]): Launch {
   const vm = asDefinition(launch['vm']);
   if (vm === null)
     throw protocolViolation('the source sent disks without the definition of their VM');
-  const before = readCommandLine(checkArguments(launch['args']));
+  const originalOptions = readCommandLine(checkArguments(launch['args']));
   const workingDirectory = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
   const pathOf = (name: string): string => resolveImagePath(imageFile(name), workingDirectory);
   const isFiltered = ({ sourceFile }: PlacedImage): boolean =>
@@ -47,20 +47,22 @@ export function withImages(launch: Launch, images: readonly PlacedImage[]): Laun
       if (medium === null || pathOf(medium.file) !== sourceFile) return false;
       return medium.file !== sourceFile || FILE_DRIVERS.has(medium.format);
     });
-  const plain = images.filter((image) => !isFiltered(image));
-  let options: readonly CommandOption[] = before.map((each) => placedOption(each, before, plain));
+  const unfilteredImages = images.filter((image) => !isFiltered(image));
+  let options: readonly CommandOption[] = originalOptions.map((each) =>
+    optionWithLocalImage(each, originalOptions, unfilteredImages),
+  );
   for (const image of images.filter(isFiltered))
-    options = withFilteredImage(options, image, pathOf);
-  const drives = vm.drives.map((drive) => placedDrive(drive, images, pathOf));
+    options = replaceImageBelowFilters(options, image, pathOf);
+  const drives = vm.drives.map((drive) => driveWithLocalImage(drive, images, pathOf));
   return { ...launch, args: writeCommandLine(withoutUnusedNodes(options)), vm: { ...vm, drives } };
 }
 
-type PathOf = (name: string) => string;
+type ImagePathResolver = (name: string) => string;
 
-function placedDrive(
+function driveWithLocalImage(
   drive: DriveDefinition,
   images: readonly PlacedImage[],
-  pathOf: PathOf,
+  pathOf: ImagePathResolver,
 ): DriveDefinition {
   const { medium } = drive;
   const image = medium && images.find(({ sourceFile }) => sourceFile === pathOf(medium.file));
@@ -73,28 +75,28 @@ function placedDrive(
 }
 
 /** Replaces the file at the bottom of a chain of nodes, and keeps the filters and offsets above it. */
-function withFilteredImage(
+function replaceImageBelowFilters(
   options: readonly CommandOption[],
   { sourceFile, file, isDevice }: PlacedImage,
-  pathOf: PathOf,
+  pathOf: ImagePathResolver,
 ): readonly CommandOption[] {
   const nodes = configuredNodes(options);
-  const links = (settings: Settings): readonly (readonly [string, string])[] =>
+  const fileReferences = (settings: Settings): readonly (readonly [string, string])[] =>
     settings
       .flat()
       .entries()
       .filter(([key]) => FILE_KEY_PATTERN.test(key));
   const leadsToImage = (settings: Settings, depth = 0): boolean =>
-    links(settings).some(([, value]) => {
-      const node = nodes.get(value);
-      if (node === undefined) return pathOf(value) === sourceFile;
-      return depth < nodes.size && leadsToImage(node, depth + 1);
+    fileReferences(settings).some(([, value]) => {
+      const keyPrefix = nodes.get(value);
+      if (keyPrefix === undefined) return pathOf(value) === sourceFile;
+      return depth < nodes.size && leadsToImage(keyPrefix, depth + 1);
     });
   return options.map((option) => {
     const drive = driveSettings(option);
     const settings = drive ?? nodeSettings(option)?.flat();
     if (settings === undefined || !leadsToImage(settings)) return option;
-    const changes = links(settings).flatMap(([key, value]) => {
+    const changes = fileReferences(settings).flatMap(([key, value]) => {
       if (nodes.has(value) || pathOf(value) !== sourceFile) return [];
       const driverKey = key.replace(/filename$/, 'driver');
       const driver = FILE_DRIVERS.has(settings.get(driverKey))
@@ -108,7 +110,7 @@ function withFilteredImage(
   });
 }
 
-function placedOption(
+function optionWithLocalImage(
   option: CommandOption,
   all: readonly CommandOption[],
   images: readonly PlacedImage[],
@@ -117,17 +119,17 @@ function placedOption(
   const settings = drive ?? nodeSettings(option)?.flat();
   if (settings === undefined) return option;
   // A format node may refer to its file through another block node.
-  const below = all
+  const fileNode = all
     .map(nodeSettings)
-    .find((node) => node?.get('node-name') === settings.get('file'));
-  const file = fileOf(below?.flat() ?? settings);
+    .find((keyPrefix) => keyPrefix?.get('node-name') === settings.get('file'));
+  const file = fileOf(fileNode?.flat() ?? settings);
   const image = images.find(({ sourceFile }) => sourceFile === file);
   if (image === undefined) return option;
   const size = drive !== null || settings.get('driver') === 'raw' ? image.limitBytes : null;
   const settingsWithoutBacking = settings
     .without((key) => BACKING_KEY_PATTERN.test(key))
     .with({ size });
-  const relocated = below ? settingsWithoutBacking : withFile(settingsWithoutBacking, image);
+  const relocated = fileNode ? settingsWithoutBacking : withFile(settingsWithoutBacking, image);
   if (drive === null) return { name: 'blockdev', value: String(relocated) };
   // State the format explicitly. Otherwise QEMU would guess it from an image that is still empty.
   const format = relocated.get('driver') === null ? { format: image.format } : {};
@@ -144,13 +146,13 @@ function fileKeyOf(settings: Settings): string {
 
 function withFile(settings: Settings, { file, isDevice }: PlacedImage): Settings {
   const key = fileKeyOf(settings);
-  const node = key === 'filename' ? '' : 'file.';
-  const driverKey = `${node}driver`;
+  const keyPrefix = key === 'filename' ? '' : 'file.';
+  const driverKey = `${keyPrefix}driver`;
   // With a plain `file=`, QEMU picks the protocol driver itself.
   const namesDriver = key !== 'file' || settings.get(driverKey) !== null;
   const driver = isDevice ? 'host_device' : 'file';
   // Stop QEMU from dropping the image's page cache when the VM resumes, which takes 0.2 s per GiB.
   // The cache is current, because this host wrote the image.
-  const cache = { [`${node}${DROP_CACHE}`]: 'off' };
+  const cache = { [`${keyPrefix}${DROP_CACHE_KEY}`]: 'off' };
   return settings.with({ [key]: file, [driverKey]: namesDriver ? driver : null, ...cache });
 }

@@ -6,7 +6,7 @@ import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
-export async function refuseShareable(
+export async function refuseCopyOfShareableDisks(
   qmp: QmpClient,
   drives: readonly DriveDefinition[],
   copied: readonly CopiedDisk[],

@@ -4,14 +4,14 @@
  */
 import { open } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import type { Template } from '../../../ports/vms.ts';
+import type { BackingFileFingerprint } from '../../../ports/vms.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { nullUnlessFailed } from '../../failed-reads.ts';
-import { identityOrThrow } from '../../image-files.ts';
+import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { fileIdentityOrThrow } from '../../image-files.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import { compareContent, readContent } from '../../vmm/disks/contents/content.ts';
+import { compareContent, readFileFingerprint } from '../../vmm/disks/contents/content.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
@@ -19,7 +19,7 @@ import { findBackingFiles } from '../launch/replace-image.ts';
 
 export const TEMPLATES_MAX = 16;
 /** A definition waits this long for hashes. A larger template is known by its samples. */
-const READ_TIMEOUT_MS = 15_000;
+const TEMPLATE_HASH_TIMEOUT_MS = 15_000;
 const COMPARE_TIMEOUT_MS = 120_000;
 const QCOW2 = { magic: 0x514649fb, nameAt: 8, lengthAt: 16, headerBytes: 20, nameBytesMax: 1023 };
 
@@ -27,26 +27,30 @@ const QCOW2 = { magic: 0x514649fb, nameAt: 8, lengthAt: 16, headerBytes: 20, nam
 export async function readTemplates(
   args: readonly string[],
   sharedDisks: readonly string[],
-): Promise<readonly Template[]> {
-  const untilMs = performance.now() + READ_TIMEOUT_MS;
-  const templates: Template[] = [];
+): Promise<readonly BackingFileFingerprint[]> {
+  const deadlineMs = performance.now() + TEMPLATE_HASH_TIMEOUT_MS;
+  const templates: BackingFileFingerprint[] = [];
   for (const file of await backingFilesOf(args)) {
-    const content = sharedDisks.includes(file) ? null : await readContent(file, false, untilMs);
+    const content = sharedDisks.includes(file)
+      ? null
+      : await readFileFingerprint(file, false, deadlineMs);
     if (content !== null) templates.push({ file, content });
   }
   return templates;
 }
 
-export async function refuseOtherTemplates(
+export async function refuseChangedTemplates(
   vm: string,
   args: readonly string[],
-  templates: readonly Template[],
+  templates: readonly BackingFileFingerprint[],
 ): Promise<void> {
   if (templates.length === 0) return;
-  const untilMs = performance.now() + COMPARE_TIMEOUT_MS;
-  const used = await backingFilesOf(args);
-  for (const { file, content } of templates.filter((each) => used.includes(each.file))) {
-    const verdict = await compareContent(file, content, untilMs);
+  const deadlineMs = performance.now() + COMPARE_TIMEOUT_MS;
+  const usedBackingFiles = await backingFilesOf(args);
+  for (const { file, content } of templates.filter((each) =>
+    usedBackingFiles.includes(each.file),
+  )) {
+    const verdict = await compareContent(file, content, deadlineMs);
     if (verdict !== 'different' && verdict !== 'unread') continue;
     const state = verdict === 'unread' ? 'could not be read in time' : 'has other content';
     const what = `the backing file ${file} of "${vm}" ${state} on this host, and may not be the one with which the VM was defined`;
@@ -59,7 +63,7 @@ export async function refuseOtherTemplates(
 /** The backing files that the arguments or the images' headers name. */
 async function backingFilesOf(args: readonly string[]): Promise<readonly string[]> {
   const options = readCommandLine(args);
-  const isImage = (file: string): boolean => identityOrThrow(file) !== null;
+  const isImage = (file: string): boolean => fileIdentityOrThrow(file) !== null;
   const images = options
     .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
     // The first bytes of a raw disk are the guest's, whatever they look like.
@@ -77,14 +81,14 @@ async function backingFilesOf(args: readonly string[]): Promise<readonly string[
 }
 
 async function backingFileOf(image: string): Promise<string | null> {
-  const handle = await open(image, 'r').catch(nullUnlessFailed);
+  const handle = await open(image, 'r').catch(nullIfAbsentOrDenied);
   if (handle === null) return null;
   try {
     const { buffer: header } = await handle.read(Buffer.alloc(QCOW2.headerBytes), 0, undefined, 0);
     const at = Number(header.readBigUInt64BE(QCOW2.nameAt));
     const length = header.readUInt32BE(QCOW2.lengthAt);
-    const isNamed = at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2.nameBytesMax;
-    if (header.readUInt32BE(0) !== QCOW2.magic || !isNamed) return null;
+    const hasBackingName = at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2.nameBytesMax;
+    if (header.readUInt32BE(0) !== QCOW2.magic || !hasBackingName) return null;
     const { buffer: name } = await handle.read(Buffer.alloc(length), 0, length, at);
     return resolveImagePath(imageFile(String(name)), dirname(image));
   } finally {

@@ -11,14 +11,14 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
-import type { PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
+import type { PlacedImage, TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { canReceiveBeforeLaunch } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../../../util/steps.ts';
-import { concernsDestination, readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { needsDestinationCheck, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
-import { withImages } from '../disks/placed-images.ts';
+import { withLocalImagePaths } from '../disks/placed-images.ts';
 import { type IncomingDependencies, QemuIncoming } from '../incoming/incoming.ts';
 import { startDestination } from '../incoming/start.ts';
 
@@ -26,14 +26,14 @@ import { startDestination } from '../incoming/start.ts';
  * The turns of the event loop until an answer has left: the migration's actor and the link's each
  * take one, and the first timer may fire before either.
  */
-const ANSWER_LOOP_TURNS = 3;
+const LOOP_TURNS_TO_SEND_REPLY = 3;
 
 export interface QemuHypervisorDependencies {
   readonly launcher: QemuLauncher;
   readonly clock: Clock;
   readonly disks: DiskHost;
   /** The targets of all migrations that are writing disks on this host. */
-  readonly reserved?: Set<Target>;
+  readonly reserved?: Set<TargetImage>;
   /**
    * Fails if a file that the VM only reads differs here, and completes with the description to use.
    * Absent if all hosts have the same files.
@@ -47,7 +47,7 @@ export class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
   readonly #dependencies: QemuHypervisorDependencies;
-  readonly #reservedTargets: Set<Target>;
+  readonly #reservedTargets: Set<TargetImage>;
 
   constructor(dependencies: QemuHypervisorDependencies) {
     this.#dependencies = dependencies;
@@ -77,13 +77,13 @@ export class QemuHypervisor implements Hypervisor {
     const { launcher, clock, disks: host } = this.#dependencies;
     const diskParameters = attempt(() => readDiskParameters(options.description));
     if (!diskParameters.ok) return launcher.defer(() => done(diskParameters));
-    if (!concernsDestination(diskParameters.value))
+    if (!needsDestinationCheck(diskParameters.value))
       return this.#prepareMemory(false, options, done);
     const prepareMemory = (
       images: readonly PlacedImage[],
       ready: Completion<IncomingQemu>,
     ): void => {
-      const launch = attempt(() => withImages(options.description.launch, images));
+      const launch = attempt(() => withLocalImagePaths(options.description.launch, images));
       if (!launch.ok) return ready(launch);
       const description = { ...options.description, launch: launch.value };
       this.#prepareMemory(images.length > 0, { ...options, description }, ready);
@@ -94,7 +94,7 @@ export class QemuHypervisor implements Hypervisor {
         clock,
         parameters: diskParameters.value,
         options,
-        reserved: this.#reservedTargets,
+        reservedTargets: this.#reservedTargets,
         prepareMemory,
       },
       done,
@@ -113,12 +113,17 @@ export class QemuHypervisor implements Hypervisor {
     const reserved = attempt(() => launcher.reserve(options));
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;
-    const { isDirectOffered, mayFillEarly } = slot;
+    const { isDirectOffered, mayFillBeforeLaunch } = slot;
     const dataPathOptions = { isDirectOffered, mayPostcopy, hasDigestKey: digestKey !== null };
     const dependencies = { clock, launcher, slot, dataPathOptions, options };
     const needsQemu = former !== undefined || hasDisks || onStarted === undefined;
-    if (canReceiveBeforeLaunch(dataPathOptions, { mayFillEarly, needsQemu })) {
-      return launcher.defer(() => receiveEarly(dependencies, done));
+    if (
+      canReceiveBeforeLaunch(dataPathOptions, {
+        mayFillRamEarly: mayFillBeforeLaunch,
+        needsQemuAtOnce: needsQemu,
+      })
+    ) {
+      return launcher.defer(() => receiveBeforeLaunch(dependencies, done));
     }
     startDestination({ slot, dataPathOptions, former }, (started) => {
       if (!started.ok) return slot.destroy(() => done(started));
@@ -131,7 +136,7 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   protect(reference: GuestReference): void {
-    this.#dependencies.launcher.protect(reference);
+    this.#dependencies.launcher.protectFromOrphanKill(reference);
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
@@ -150,7 +155,7 @@ export class QemuHypervisor implements Hypervisor {
 }
 
 /** Answers the source first, so that its pages travel while QEMU starts. */
-function receiveEarly(
+function receiveBeforeLaunch(
   dependencies: Omit<IncomingDependencies, 'qemu'>,
   done: Completion<IncomingQemu>,
 ): void {
@@ -158,7 +163,7 @@ function receiveEarly(
   if (!opened.ok) return dependencies.slot.destroy(() => done(opened));
   done(opened);
   // Starting a process blocks the agent for several milliseconds, so let the answer leave first.
-  runAfterLoopTurns(dependencies.clock, ANSWER_LOOP_TURNS, () => opened.value.start());
+  runAfterLoopTurns(dependencies.clock, LOOP_TURNS_TO_SEND_REPLY, () => opened.value.start());
 }
 
 function runAfterLoopTurns(clock: Clock, turns: number, run: () => void): void {

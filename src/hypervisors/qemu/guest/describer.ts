@@ -12,34 +12,37 @@ import type { RamProbe } from '../../../ports/qemu/guest.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
-import { launchMemory } from '../../../protocols/qemu/launch-memory.ts';
+import { dataPathLaunchField } from '../../../protocols/qemu/launch-memory.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { begin, call, type Steps } from '../../../util/steps.ts';
+import { call, type Steps, startCall } from '../../../util/steps.ts';
 import { dialogueSteps } from '../../vmm/run-dialogue.ts';
-import type { FoundDataPath } from '../source/open.ts';
+import type { InspectedDataPathFacts } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import type { SettingsRestorer } from './settings-restorer.ts';
 
-const NO_OBSTACLE: FoundDataPath = { obstacle: null, isFlagOn: () => true };
+const NO_OBSTACLE: InspectedDataPathFacts = {
+  directPathObstacle: null,
+  isDirectMemoryFlagOn: () => true,
+};
 
 export class GuestDescriber {
   readonly #dependencies: QemuGuestDependencies;
   readonly #settings: SettingsRestorer;
-  #foundDataPath: FoundDataPath | null = null;
+  #foundDataPath: InspectedDataPathFacts | null = null;
   /**
    * The callers waiting for the first probe of the VM's RAM. Concurrent callers share one probe, so
    * that a late result cannot overwrite a newer one.
    */
-  readonly #awaitingProbe: Completion<RamProbe>[] = [];
+  readonly #ramProbeWaiters: Completion<RamProbe>[] = [];
 
   constructor(dependencies: QemuGuestDependencies, settings: SettingsRestorer) {
     this.#dependencies = dependencies;
     this.#settings = settings;
   }
 
-  get found(): FoundDataPath {
+  get found(): InspectedDataPathFacts {
     return this.#foundDataPath ?? NO_OBSTACLE;
   }
 
@@ -55,43 +58,43 @@ export class GuestDescriber {
   *probeOnce(): Steps<void> {
     if (this.#foundDataPath !== null) return;
     const { obstacle } = yield* call<RamProbe>((done) => {
-      if (this.#awaitingProbe.push(done) > 1) return;
+      if (this.#ramProbeWaiters.push(done) > 1) return;
       this.#dependencies.inspector.probeRam((outcome) => {
-        for (const waiting of this.#awaitingProbe.splice(0)) waiting(outcome);
+        for (const waiting of this.#ramProbeWaiters.splice(0)) waiting(outcome);
       });
     });
     if (this.#foundDataPath !== null) return;
-    this.#foundDataPath = { ...NO_OBSTACLE, obstacle };
-    this.#dependencies.inspector.readAhead?.();
+    this.#foundDataPath = { ...NO_OBSTACLE, directPathObstacle: obstacle };
+    this.#dependencies.inspector.prefetchLaunchData?.();
   }
 
   *describe(options: MigrationRequestOptions): Steps<GuestDescription> {
     const { inspector, description, process } = this.#dependencies;
     const { mayPostcopy = false, mayGoDirect: mayUseDirectPath } = options;
     // Each of these waits for QEMU, /proc and files in turn, so they overlap well.
-    const probe = begin<RamProbe>((done) => inspector.probeRam(done));
-    const original = begin<MigrationSettings>((done) => this.#settings.original(done));
+    const probe = startCall<RamProbe>((done) => inspector.probeRam(done));
+    const originalSettings = startCall<MigrationSettings>((done) => this.#settings.original(done));
     const { launch, disks } = yield* call<DescribedLaunch>((done) =>
       inspector.describeLaunch(options, done),
     );
-    const settings = yield* original;
+    const settings = yield* originalSettings;
     const ram = yield* probe;
     const obstacle = ram.obstacle ?? (yield* dialogueSteps(process, nestingObstacle()));
     // `mayGoDirect` reads the feature flag that lets dwcp copy the RAM itself, bypassing QEMU's
     // stream. Read the flag at most once and keep the value, so that the migration uses the same
     // method that is announced to the destination here.
-    let flag: boolean | undefined;
-    const isFlagOn = (): boolean => (flag ??= mayUseDirectPath?.() ?? true);
-    const found = { obstacle, isFlagOn };
+    let cachedDirectFlag: boolean | undefined;
+    const isFlagOn = (): boolean => (cachedDirectFlag ??= mayUseDirectPath?.() ?? true);
+    const found = { directPathObstacle: obstacle, isDirectMemoryFlagOn: isFlagOn };
     const { dataPath, reason } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
-    this.#foundDataPath = { ...found, isFlagOn: () => flag ?? true };
+    this.#foundDataPath = { ...found, isDirectMemoryFlagOn: () => cachedDirectFlag ?? true };
     if (options.hold && reason !== null) throw cannotHoldError(description.name, reason);
     return {
       ...description,
       // When dwcp copies the RAM itself (`direct`), it copies all shared RAM, so the size must
       // include memory modules (DIMMs).
       ...(dataPath === 'direct' ? { memoryBytes: ram.sharedBytes } : {}),
-      launch: { ...launch, settings, ...launchMemory(dataPath) },
+      launch: { ...launch, settings, ...dataPathLaunchField(dataPath) },
       ...(disks.length > 0 ? { disks } : {}),
     };
   }

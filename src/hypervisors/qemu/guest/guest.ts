@@ -1,5 +1,5 @@
 /**
- * A QEMU VM that an agent manages. Runs the `RunState` state machine against the process, which
+ * A QEMU VM that an agent manages. Runs the `RunStateTracker` state machine against the process, which
  * outlives the agent.
  */
 
@@ -18,18 +18,18 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { MigrationSettings, QemuProcess } from '../../../ports/vmm/process.ts';
-import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
+import { readOfferedDataPath } from '../../../protocols/qemu/launch-memory.ts';
 import {
-  RunState,
   type RunStateEffect,
   type RunStateInput,
   type RunStateTag,
+  RunStateTracker,
 } from '../../../protocols/qemu/source/run-state.ts';
 import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
-import { openImages } from '../../../protocols/vmm/open-images.ts';
-import { checkRunState } from '../../../protocols/vmm/source/prepare.ts';
-import { migrationInfo } from '../../../protocols/vmm/status.ts';
+import { parseOpenImages } from '../../../protocols/vmm/open-images.ts';
+import { checkMigratableRunState } from '../../../protocols/vmm/source/prepare.ts';
+import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
@@ -52,13 +52,13 @@ export class QemuGuest implements Guest {
   readonly #dependencies: QemuGuestDependencies;
   readonly #describer: GuestDescriber;
   readonly #shutdown: ShutdownWatch;
-  readonly #runState: RunState;
+  readonly #runState: RunStateTracker;
   readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
   readonly #reclaimWaiters: Completion<void>[] = [];
   /** Counts what may have changed the VM: QEMU's events, and this agent's own operations. */
-  #changes = 0;
+  #changeCount = 0;
   /** The count at the start of the last `state`, if its answer stays valid until a change. */
-  #changesSeen: number | null = null;
+  #changeCountAtLastPoll: number | null = null;
   #onExit: (error: DwcpError | null) => void = () => {};
   #exit: { readonly error: DwcpError | null } | null = null;
 
@@ -73,7 +73,7 @@ export class QemuGuest implements Guest {
     this.#dependencies = dependencies;
     this.#describer = new GuestDescriber(dependencies, this.settings);
     this.#shutdown = new ShutdownWatch(process);
-    this.#runState = new RunState(this.reference.name, process.pauseCause());
+    this.#runState = new RunStateTracker(this.reference.name, process.pauseCause());
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
     this.#runner.listen();
@@ -81,7 +81,7 @@ export class QemuGuest implements Guest {
   }
 
   get isUnchanged(): boolean {
-    return this.#changesSeen === this.#changes;
+    return this.#changeCountAtLastPoll === this.#changeCount;
   }
 
   get memory(): MemoryPath | null {
@@ -116,11 +116,11 @@ export class QemuGuest implements Guest {
 
   state(done: Completion<GuestState>): void {
     // Read before asking, so that an event that overtakes the answer is not forgotten.
-    const changes = this.#changes;
+    const changes = this.#changeCount;
     runSteps(this.#dependencies.clock, this.#state(), (state) => {
       // No event tells that a process was frozen or thawed.
-      const isLasting = state.ok && state.value !== 'fenced';
-      this.#changesSeen = isLasting && this.memory !== null ? changes : null;
+      const isCacheable = state.ok && state.value !== 'fenced';
+      this.#changeCountAtLastPoll = isCacheable && this.memory !== null ? changes : null;
       done(state);
     });
   }
@@ -129,7 +129,7 @@ export class QemuGuest implements Guest {
     // Read /proc first: a successful query then proves that the process was alive during the read.
     const places = this.#dependencies.inspector.imagePlaces();
     this.process.execute('query-block', {}, (query) =>
-      done(query.ok ? succeeded(openImages(query.value, places)) : query),
+      done(query.ok ? succeeded(parseOpenImages(query.value, places)) : query),
     );
   }
 
@@ -162,19 +162,19 @@ export class QemuGuest implements Guest {
    * Records that no migration is in progress, so that dwcp will not undo a later pause or shutdown.
    * Throws if the record cannot be written.
    */
-  settle(): void {
+  recordImagesHere(): void {
     this.settings.end();
     this.#restoreSoon();
     this.#recordOwnPauseCause(() => {
-      this.#dependencies.disks.settle();
-      this.#dependencies.files.ownTpmState?.();
-      this.#dependencies.files.place();
+      this.#dependencies.disks.recordImagesHere();
+      this.#dependencies.files.adoptTpmState?.();
+      this.#dependencies.files.placeFiles();
     });
   }
 
   /** A failure must not keep the VM paused, and `settle` tries again. */
   beforeResume(): void {
-    attempt(() => this.#dependencies.files.ownTpmState?.());
+    attempt(() => this.#dependencies.files.adoptTpmState?.());
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
@@ -191,7 +191,7 @@ export class QemuGuest implements Guest {
 
   #isMigrationComplete(done: Completion<boolean>): void {
     this.process.execute('query-migrate', {}, (query) =>
-      done(query.ok ? succeeded(migrationInfo(query.value).status === 'completed') : query),
+      done(query.ok ? succeeded(parseMigrationInfo(query.value).status === 'completed') : query),
     );
   }
 
@@ -232,9 +232,13 @@ export class QemuGuest implements Guest {
       process,
       runCommand<{ readonly running: unknown }>('query-status'),
     );
-    const runs = running === true;
-    this.#runner.send({ type: 'polled', runs, cause: runs ? 'own' : process.pauseCause() });
-    return runs ? 'running' : 'paused';
+    const isRunning = running === true;
+    this.#runner.send({
+      type: 'polled',
+      runs: isRunning,
+      cause: isRunning ? 'own' : process.pauseCause(),
+    });
+    return isRunning ? 'running' : 'paused';
   }
 
   /** Any other state, such as an I/O error or a finished migration, is not an operator's pause. */
@@ -251,21 +255,23 @@ export class QemuGuest implements Guest {
     const { inspector, disks } = this.#dependencies;
     const { allowPostcopy, launchJson, isRepeat } = options;
     const isDirect = allowPostcopy !== true && this.#offersDirect(launchJson);
-    const runState = startDialogueSteps(this.process, checkRunState(this.reference.name));
+    const runState = startDialogueSteps(this.process, checkMigratableRunState(this.reference.name));
     yield* call<void>((done) => inspector.checkSource(options, isDirect, done));
     yield* runState;
     if (isRepeat)
       yield* call<void>((done) => inspector.checkUnchanged(JSON.parse(launchJson ?? '{}'), done));
     else if (options.disks?.length)
-      yield* call<void>((done) => this.settings.whileIdle((tried) => disks.tryServer(tried), done));
+      yield* call<void>((done) =>
+        this.settings.whileIdle((tried) => disks.probeNbdServer(tried), done),
+      );
   }
 
   *#unfreeze(): Steps<void> {
     this.beforeResume();
-    yield* this.#reclaim(() => this.settle());
+    yield* this.#reclaim(() => this.recordImagesHere());
     // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
     // and the next migration cleans up.
-    yield* tryCall<void>((done) => this.#dependencies.disks.stopServer(done));
+    yield* tryCall<void>((done) => this.#dependencies.disks.stopNbdServer(done));
   }
 
   /**
@@ -297,7 +303,7 @@ export class QemuGuest implements Guest {
     if (!activated.ok && isDisconnection(activated.error)) {
       throw this.process.exitError() ?? activated.error;
     }
-    this.settle();
+    this.recordImagesHere();
     yield* this.settings.restore();
     return this;
   }
@@ -318,7 +324,9 @@ export class QemuGuest implements Guest {
       ...this.#dependencies,
       reclaim: (done: Completion<void>) =>
         this.#run(
-          this.#reclaim(() => this.#recordOwnPauseCause(() => this.#dependencies.disks.settle())),
+          this.#reclaim(() =>
+            this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesHere()),
+          ),
           done,
         ),
       kill: (done: Completion<void>) => this.kill(done),
@@ -344,7 +352,7 @@ export class QemuGuest implements Guest {
 
   #offersDirect(launchJson = '{}'): boolean {
     const launch = JSON.parse(launchJson) as GuestDescription['launch'];
-    return (readLaunchMemory(launch) ?? this.memory?.dataPath) === 'direct';
+    return (readOfferedDataPath(launch) ?? this.memory?.dataPath) === 'direct';
   }
 
   #recordOwnPauseCause(recordMore: () => void = () => {}): void {
@@ -363,7 +371,7 @@ export class QemuGuest implements Guest {
         for (const done of this.#reclaimWaiters.splice(0)) done(effect.outcome);
         return;
       case 'settle':
-        return void attempt(() => this.settle());
+        return void attempt(() => this.recordImagesHere());
       case 'restoreSettings':
         return this.#restoreSoon();
       case 'lookForExit':
@@ -375,7 +383,7 @@ export class QemuGuest implements Guest {
   }
 
   #countChange(): void {
-    this.#changes += 1;
+    this.#changeCount += 1;
   }
 
   #restoreSoon(): void {

@@ -11,8 +11,8 @@ import {
   settingsToSave,
 } from '../../../protocols/qemu/source/saved-settings.ts';
 import { runCommand } from '../../../protocols/vmm/dialogue.ts';
-import { readSettings } from '../../../protocols/vmm/settings.ts';
-import { isMigrationOver, migrationInfo } from '../../../protocols/vmm/status.ts';
+import { readMigrationSettings } from '../../../protocols/vmm/settings.ts';
+import { isMigrationOver, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { dialogueSteps } from '../../vmm/run-dialogue.ts';
@@ -34,16 +34,20 @@ export class SettingsRestorer {
    * True if a previous agent process died during a migration, and so may have left an NBD server
    * and dirty bitmaps in QEMU.
    */
-  #isInherited: boolean;
+  #mayHaveCrashLeftovers: boolean;
   /**
    * Serialises saving and restoring, so that dwcp's own values are never saved as the operator's.
    */
-  readonly #queue: (() => void)[] = [];
+  readonly #serializedWork: (() => void)[] = [];
 
   constructor(dependencies: QemuGuestDependencies) {
     this.#dependencies = dependencies;
-    this.#isInherited = dependencies.files.savedSettings() !== null;
-    this.#phases = new Phases("QEMU's settings", TRANSITIONS, this.#isInherited ? 'due' : 'idle');
+    this.#mayHaveCrashLeftovers = dependencies.files.savedSettings() !== null;
+    this.#phases = new Phases(
+      "QEMU's settings",
+      TRANSITIONS,
+      this.#mayHaveCrashLeftovers ? 'due' : 'idle',
+    );
   }
 
   get isMigrating(): boolean {
@@ -55,7 +59,7 @@ export class SettingsRestorer {
   }
 
   get isRestoring(): boolean {
-    return this.isDue && this.#queue.length > 0;
+    return this.isDue && this.#serializedWork.length > 0;
   }
 
   /**
@@ -99,14 +103,17 @@ export class SettingsRestorer {
 
   *#original(): Steps<MigrationSettings> {
     const { process, files } = this.#dependencies;
-    return originalSettings(yield* dialogueSteps(process, readSettings()), files.savedSettings());
+    return originalSettings(
+      yield* dialogueSteps(process, readMigrationSettings()),
+      files.savedSettings(),
+    );
   }
 
   *#save(source: MigrationSettings | null): Steps<MigrationSettings> {
     const { process, files } = this.#dependencies;
-    const found = yield* dialogueSteps(process, readSettings());
-    files.saveSettings(settingsToSave(found, files.savedSettings(), source));
-    return found;
+    const currentSettings = yield* dialogueSteps(process, readMigrationSettings());
+    files.saveSettings(settingsToSave(currentSettings, files.savedSettings(), source));
+    return currentSettings;
   }
 
   *#restore(): Steps<void> {
@@ -114,11 +121,11 @@ export class SettingsRestorer {
     if (!this.isDue) return;
     // Check first, because in post-copy the VM runs long before QEMU's migration ends, and QEMU
     // would not refuse the change.
-    const info = migrationInfo(yield* dialogueSteps(process, runCommand('query-migrate')));
+    const info = parseMigrationInfo(yield* dialogueSteps(process, runCommand('query-migrate')));
     if (!isMigrationOver(info) || !this.isDue) return;
     yield* dialogueSteps(process, restoreSettings(files.savedSettings()));
-    if (this.#isInherited) yield* call<void>((done) => disks.removeLeftovers(done));
-    this.#isInherited = false;
+    if (this.#mayHaveCrashLeftovers) yield* call<void>((done) => disks.removeLeftovers(done));
+    this.#mayHaveCrashLeftovers = false;
     files.forgetSettings();
     if (this.isDue) this.#phases.enter('idle');
   }
@@ -128,12 +135,12 @@ export class SettingsRestorer {
   }
 
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
-    const turn = (): void =>
+    const runQueuedSteps = (): void =>
       runSteps(this.#dependencies.clock, steps, (outcome) => {
-        this.#queue.shift();
-        this.#queue[0]?.();
+        this.#serializedWork.shift();
+        this.#serializedWork[0]?.();
         done(outcome);
       });
-    if (this.#queue.push(turn) === 1) turn();
+    if (this.#serializedWork.push(runQueuedSteps) === 1) runQueuedSteps();
   }
 }

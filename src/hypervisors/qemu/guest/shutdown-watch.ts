@@ -3,9 +3,9 @@ import type { Clock } from '../../../ports/clock.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { type Steps, sleep } from '../../../util/steps.ts';
 
-const CRASHES: readonly unknown[] = ['guest-panic', 'host-error'];
-const POLL_MS = 20;
-const POLLS_MAX = 100;
+const CRASH_SHUTDOWN_REASONS: readonly unknown[] = ['guest-panic', 'host-error'];
+const EVENT_POLL_INTERVAL_MS = 20;
+const EVENT_POLLS_MAX = 100;
 
 export class ShutdownWatch {
   readonly #process: QemuProcess;
@@ -14,7 +14,7 @@ export class ShutdownWatch {
   constructor(process: QemuProcess) {
     this.#process = process;
     process.onEvent(({ name, data }) => {
-      if (name === 'SHUTDOWN') this.#hasCrashed = CRASHES.includes(data['reason']);
+      if (name === 'SHUTDOWN') this.#hasCrashed = CRASH_SHUTDOWN_REASONS.includes(data['reason']);
       // With -no-shutdown, the same process can boot again.
       if (name === 'RESET') this.#hasCrashed = null;
     });
@@ -22,9 +22,9 @@ export class ShutdownWatch {
 
   /** The exit may be seen before QEMU's last events have been read. */
   *hasCrashed(clock: Clock): Steps<boolean | null> {
-    for (let polls = 0; polls < POLLS_MAX && this.#hasCrashed === null; polls += 1) {
+    for (let polls = 0; polls < EVENT_POLLS_MAX && this.#hasCrashed === null; polls += 1) {
       if (this.#process.hasDeliveredAllEvents) return true;
-      yield* sleep(clock, POLL_MS);
+      yield* sleep(clock, EVENT_POLL_INTERVAL_MS);
     }
     return this.#hasCrashed;
   }

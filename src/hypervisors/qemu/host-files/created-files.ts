@@ -7,20 +7,21 @@ import {
   Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
-import { chardevOf, listeningPath, withChardevs } from '../chardevs.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
+import { chardevOf, listeningPath, mapChardevs } from '../chardevs.ts';
 
 /** A file that QEMU always writes from its start, because its format has a header. */
-interface Recording {
+interface RecordingFile {
   readonly path: string;
   readonly withPath: (path: string) => CommandOption;
 }
 
 /** Their paths as the arguments spell them, except for those in the run directory. */
-export function createdFiles(args: readonly string[]): readonly string[] {
+export function filesCreatedByQemu(args: readonly string[]): readonly string[] {
   const paths = readCommandLine(args).flatMap((option) => {
     const chardev = chardevOf(option);
-    if (chardev === null) return [recordingOf(option)?.path ?? null, ...socketsOf(option)];
+    if (chardev === null)
+      return [recordingFileOf(option)?.path ?? null, ...boundSocketPathsOf(option)];
     const isCreated = /^(?:file|pty)$/.test(chardev.get('backend') ?? '');
     return [isCreated ? chardev.get('path') : listeningPath(chardev), chardev.get('logfile')];
   });
@@ -35,40 +36,44 @@ export function withAppendingOutputs(
   args: readonly string[],
   workingDirectory: string,
 ): readonly string[] {
-  const options = withChardevs(readCommandLine(args), (chardev) => {
+  const options = mapChardevs(readCommandLine(args), (chardev) => {
     const backend = chardev.get('backend');
-    const waits =
+    const waitsForClient =
       chardev.isOn('server') &&
       (chardev.has('wait') ? chardev.isOn('wait') : !chardev.has('nowait'));
     const changes = {
       ...(backend === 'file' && isOutsideRunDirectory(chardev.get('path')) ? { append: 'on' } : {}),
       ...(isOutsideRunDirectory(chardev.get('logfile')) ? { logappend: 'on' } : {}),
-      ...(backend === 'socket' && waits ? { wait: 'off' } : {}),
+      ...(backend === 'socket' && waitsForClient ? { wait: 'off' } : {}),
     };
     return Object.keys(changes).length === 0 ? chardev : chardev.with(changes);
   });
   return writeCommandLine(options.map((option) => withNextRecordingPath(option, workingDirectory)));
 }
 
-export function recordingOf(option: CommandOption): Recording | null {
+export function recordingFileOf(option: CommandOption): RecordingFile | null {
   const { name, value } = option;
-  const inKey = (settings: Settings, key: string, usual: string | null): Recording | null => {
-    const path = settings.get(key) ?? usual;
+  const recordingInSetting = (
+    settings: Settings,
+    key: string,
+    defaultPath: string | null,
+  ): RecordingFile | null => {
+    const path = settings.get(key) ?? defaultPath;
     if (path === null) return null;
     return { path, withPath: (to) => ({ name, value: String(settings.with({ [key]: to })) }) };
   };
   const settings = Settings.read(value ?? '', name === 'object' ? 'qom-type' : 'driver');
-  if (name === 'device') return inKey(settings, 'pcap', null);
+  if (name === 'device') return recordingInSetting(settings, 'pcap', null);
   if (name === 'object' && settings.get('qom-type') === 'filter-dump') {
-    return inKey(settings, 'file', null);
+    return recordingInSetting(settings, 'file', null);
   }
   const isWav = /^audio(?:dev)?$/.test(name) && settings.get('driver') === 'wav';
-  return isWav ? inKey(settings, 'path', 'qemu.wav') : null;
+  return isWav ? recordingInSetting(settings, 'path', 'qemu.wav') : null;
 }
 
 /** A recording cannot be appended to, so it continues in the first unused one of PATH.1, PATH.2 and so on. */
 function withNextRecordingPath(option: CommandOption, workingDirectory: string): CommandOption {
-  const recording = recordingOf(option);
+  const recording = recordingFileOf(option);
   if (recording === null) return option;
   let path = recording.path;
   for (let count = 1; hasContent(resolve(workingDirectory, path)); count += 1) {
@@ -82,7 +87,7 @@ function hasContent(path: string): boolean {
 }
 
 /** The Unix sockets that consoles and networks bind. */
-function socketsOf({ name, value }: CommandOption): readonly (string | null)[] {
+function boundSocketPathsOf({ name, value }: CommandOption): readonly (string | null)[] {
   const settings = Settings.read(value ?? '', 'type').flat();
   if (name === 'spice') return [settings.isOn('unix') ? settings.get('addr') : null];
   if (name === 'netdev' || name === 'nic') {
@@ -93,5 +98,5 @@ function socketsOf({ name, value }: CommandOption): readonly (string | null)[] {
 }
 
 function isOutsideRunDirectory(path: string | null): path is string {
-  return path !== null && path !== '' && !path.startsWith(RUN_DIRECTORY);
+  return path !== null && path !== '' && !path.startsWith(RUN_DIRECTORY_PLACEHOLDER);
 }

@@ -16,7 +16,7 @@ import {
 } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { z } from 'zod';
-import { ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
+import { DEFAULT_ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { Account } from '../../vmm/host/account.ts';
@@ -31,7 +31,7 @@ export interface Permissions {
 /** The permissions that a VM's files, and the directories above them, have at the source. */
 export type SourcePermissions = Readonly<Record<string, Permissions>>;
 
-export interface Owners {
+export interface OwnershipPolicy {
   readonly permissions: SourcePermissions;
   /** The only account, besides the agent's, that may be given anything. */
   readonly account: Account | null;
@@ -41,11 +41,11 @@ const schema = z.record(
   z.string(),
   z.object({ uid: z.number().int(), gid: z.number().int(), mode: z.number().int() }),
 );
-const DEFAULT_MODE = 0o755;
-const SEARCHABLE = 0o011;
+const DEFAULT_DIRECTORY_MODE = 0o755;
+const GROUP_OTHER_SEARCH_BITS = 0o011;
 const GROUP_AND_OTHER_BITS = 0o077;
 /** Nothing that a peer asks for is writable by everybody, or has a set-id bit. */
-const MODE_MAX = 0o775;
+const ALLOWED_MODE_BITS = 0o775;
 /** Programs that run as root read their configuration from directories of these names. */
 const CONFIG_DIRECTORY_PATTERN = /\/(?:systemd|udev|[^/]+\.d)(?:\/|$)/;
 
@@ -65,21 +65,24 @@ export function asPermissions(value: unknown): SourcePermissions {
 }
 
 /** Whether `path` lies below an allowed directory, after all symbolic links are followed. */
-export function isAllowed(path: string, allowed: QemuAllowed = {}): boolean {
+export function isInAllowedDirectory(path: string, allowed: QemuAllowed = {}): boolean {
   const real = realPath(path);
-  return (allowed.directories ?? ALLOWED_DIRECTORIES).some((directory) => {
-    const top = join(realPath(directory), '/');
-    return `${real}/`.startsWith(top) && !CONFIG_DIRECTORY_PATTERN.test(real.slice(top.length - 1));
+  return (allowed.directories ?? DEFAULT_ALLOWED_DIRECTORIES).some((directory) => {
+    const allowedPrefix = join(realPath(directory), '/');
+    return (
+      `${real}/`.startsWith(allowedPrefix) &&
+      !CONFIG_DIRECTORY_PATTERN.test(real.slice(allowedPrefix.length - 1))
+    );
   });
 }
 
-export function canProvide(directory: string, allowed: QemuAllowed | undefined): boolean {
-  return existsSync(directory) || isAllowed(directory, allowed);
+export function existsOrMayBeCreated(directory: string, allowed: QemuAllowed | undefined): boolean {
+  return existsSync(directory) || isInAllowedDirectory(directory, allowed);
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` for a directory that is missing and may not be created. */
 export function checkDirectory(vm: string, path: string, allowed: QemuAllowed | undefined): void {
-  if (canProvide(path, allowed)) return;
+  if (existsOrMayBeCreated(path, allowed)) return;
   const what = `"${vm}" needs the directory ${path}, which this host lacks and may not create`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: `Run "mkdir -p ${shellQuote(path)}" there, or add a directory above it to qemu.allow.directories.`,
@@ -87,15 +90,18 @@ export function checkDirectory(vm: string, path: string, allowed: QemuAllowed | 
 }
 
 /** Creates what is missing of a directory that passed `checkDirectory`. What exists is never changed. */
-export function provideDirectory(directory: string, owners: Owners): void {
+export function createMissingDirectories(directory: string, owners: OwnershipPolicy): void {
   for (const path of withAncestors(directory).reverse()) {
     if (existsSync(path)) continue;
     mkdirSync(path, { mode: 0o700 });
     // Go through a descriptor, because a local user could replace the name with a link.
     const fd = openSync(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
     try {
-      fchmodSync(fd, ((owners.permissions[path]?.mode ?? DEFAULT_MODE) & MODE_MAX) | 0o700);
-      fchownSync(fd, ...ownerOf(path, owners));
+      fchmodSync(
+        fd,
+        ((owners.permissions[path]?.mode ?? DEFAULT_DIRECTORY_MODE) & ALLOWED_MODE_BITS) | 0o700,
+      );
+      fchownSync(fd, ...chownIdsFor(path, owners));
     } finally {
       closeSync(fd);
     }
@@ -106,28 +112,35 @@ export function provideDirectory(directory: string, owners: Owners): void {
  * Gives a socket or log that QEMU has just created as root to the VM's user, if its `original` at
  * the source was theirs.
  */
-export function chownToVmUser(path: string, owners: Owners, original: string = path): void {
+export function chownToVmUser(
+  path: string,
+  owners: OwnershipPolicy,
+  original: string = path,
+): void {
   const stat = lstatSync(path, { throwIfNoEntry: false });
   if (owners.account === null || stat?.uid !== 0 || stat.nlink !== 1) return;
-  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...ownerOf(original, owners));
+  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...chownIdsFor(original, owners));
 }
 
 /** Lets others pass through a private directory. What it hid so far stays private. */
 export function makeSearchable(directory: string): void {
   const { mode } = statSync(directory);
-  if ((mode & SEARCHABLE) === SEARCHABLE) return;
+  if ((mode & GROUP_OTHER_SEARCH_BITS) === GROUP_OTHER_SEARCH_BITS) return;
   for (const name of (mode & GROUP_AND_OTHER_BITS) === 0 ? readdirSync(directory) : []) {
     const entry = lstatSync(join(directory, name), { throwIfNoEntry: false });
     if (entry === undefined || entry.isSymbolicLink() || entry.uid !== 0) continue;
     // A directory that is only searchable was opened on purpose.
-    if ([0, SEARCHABLE].includes(entry.mode & GROUP_AND_OTHER_BITS)) continue;
+    if ([0, GROUP_OTHER_SEARCH_BITS].includes(entry.mode & GROUP_AND_OTHER_BITS)) continue;
     chmodSync(join(directory, name), entry.mode & ~GROUP_AND_OTHER_BITS);
   }
-  chmodSync(directory, mode | SEARCHABLE);
+  chmodSync(directory, mode | GROUP_OTHER_SEARCH_BITS);
 }
 
 /** The arguments of `chown`, in which -1 changes nothing. */
-function ownerOf(path: string, { permissions, account }: Owners): [uid: number, gid: number] {
+function chownIdsFor(
+  path: string,
+  { permissions, account }: OwnershipPolicy,
+): [uid: number, gid: number] {
   const { uid = -1, gid = -1 } = permissions[path] ?? {};
   const groups = account === null ? [] : [account.group, ...account.groups];
   return [uid === account?.user.id ? uid : -1, groups.some(({ id }) => id === gid) ? gid : -1];
@@ -139,7 +152,7 @@ function withAncestors(path: string): string[] {
 }
 
 function realPath(path: string): string {
-  const whole = resolve(path);
-  const existing = withAncestors(whole).find((each) => existsSync(each)) ?? '/';
-  return join(realpathSync(existing), relative(existing, whole));
+  const absolutePath = resolve(path);
+  const existing = withAncestors(absolutePath).find((each) => existsSync(each)) ?? '/';
+  return join(realpathSync(existing), relative(existing, absolutePath));
 }

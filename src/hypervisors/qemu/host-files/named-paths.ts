@@ -4,7 +4,7 @@
  */
 import { statSync } from 'node:fs';
 import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
-import { createdFiles } from './created-files.ts';
+import { filesCreatedByQemu } from './created-files.ts';
 
 export interface NamedPath {
   /** As the arguments spell it. An image's name may start with a protocol, such as `nbd:`. */
@@ -16,22 +16,24 @@ export interface NamedPath {
 }
 
 /** The whole value of these options is a file name, commas included. */
-const IMAGE_OPTION = /^(?:hd[a-d]|fd[ab]|cdrom|pflash|sd|mtdblock)$/;
-const FIRMWARE_OPTION = /^(?:bios|kernel|initrd|dtb|shim)$/;
-const BLOCK_OPTION = /^(?:drive|blockdev|set)$/;
+const IMAGE_OPTION_PATTERN = /^(?:hd[a-d]|fd[ab]|cdrom|pflash|sd|mtdblock)$/;
+const FIRMWARE_OPTION_PATTERN = /^(?:bios|kernel|initrd|dtb|shim)$/;
+const BLOCK_OPTION_PATTERN = /^(?:drive|blockdev|set)$/;
 
 /** These match `OPTION KEY`. */
-const TEXT =
+const TEXT_SETTING_PATTERN =
   /^(?:(?:append|name) .*|smbios (?!file$|path$).*|fw_cfg (?:name|string)|object data|\S+ (?:.*\.)?(?:id|serial|net|ipv6-net|bootfile|export|url))$/s;
-const READ_ONLY = /^(?:(?:option-rom|acpitable|smbios|fw_cfg) .*|\S+ (?:.*\.)?(?:romfile|conf))$/;
-const ALWAYS_PATH = /[ .-](?:path|filename|dir|tftp|smb|rootdir)$|^(?:drive |set .*\.)file$/;
+const READ_ONLY_SETTING_PATTERN =
+  /^(?:(?:option-rom|acpitable|smbios|fw_cfg) .*|\S+ (?:.*\.)?(?:romfile|conf))$/;
+const PATH_SETTING_PATTERN =
+  /[ .-](?:path|filename|dir|tftp|smb|rootdir)$|^(?:drive |set .*\.)file$/;
 /** A character device or a console in its short form. */
-const BACKEND = /^(?:mon:)?(?:file|pipe|unix|pty):/;
+const BACKEND_PREFIX_PATTERN = /^(?:mon:)?(?:file|pipe|unix|pty):/;
 
-export function namedPaths(args: readonly string[], directory: string): readonly NamedPath[] {
+export function pathsInArguments(args: readonly string[], directory: string): readonly NamedPath[] {
   return [
     ...readCommandLine(args).flatMap((option) => pathsOf(option, directory)),
-    ...createdFiles(args).map(plainPath),
+    ...filesCreatedByQemu(args).map(plainPath),
   ];
 }
 
@@ -41,11 +43,11 @@ export function plainPath(name: string): NamedPath {
 
 function pathsOf({ name: option, value }: CommandOption, directory: string): readonly NamedPath[] {
   if (value === null) return [];
-  const whole = plainPath(value);
-  if (IMAGE_OPTION.test(option))
-    return [{ ...whole, use: 'image', isReadOnly: option === 'cdrom' }];
-  if (option === 'mem-path') return [{ ...whole, use: 'ram' }];
-  if (FIRMWARE_OPTION.test(option)) {
+  const wholeValuePath = plainPath(value);
+  if (IMAGE_OPTION_PATTERN.test(option))
+    return [{ ...wholeValuePath, use: 'image', isReadOnly: option === 'cdrom' }];
+  if (option === 'mem-path') return [{ ...wholeValuePath, use: 'ram' }];
+  if (FIRMWARE_OPTION_PATTERN.test(option)) {
     // A multiboot kernel takes a list of modules.
     const names = option === 'initrd' ? [value, ...value.split(',')] : [value];
     return names
@@ -54,20 +56,28 @@ function pathsOf({ name: option, value }: CommandOption, directory: string): rea
   }
   const settings = Settings.read(value, '').flat();
   const pairs = settings.entries();
-  const isBlock = BLOCK_OPTION.test(option);
+  const isBlock = BLOCK_OPTION_PATTERN.test(option);
   const drivers = pairs.flatMap(([key, text]) =>
     /(?:^|\.)(?:driver|format)$/.test(key) ? text : [],
   );
-  const isProtected =
+  const isReadOnlyDrive =
     isBlock &&
     (settings.isOn('readonly') || settings.isOn('read-only') || settings.get('media') === 'cdrom');
   return pairs.flatMap(([key, text]): NamedPath[] => {
-    const place = `${option} ${key}`;
-    if (text === '' || TEXT.test(place)) return [];
-    const name = text.replace(BACKEND, '');
-    if (name === text && !ALWAYS_PATH.test(place) && !couldBePath(name, directory)) return [];
+    const optionAndKey = `${option} ${key}`;
+    if (text === '' || TEXT_SETTING_PATTERN.test(optionAndKey)) return [];
+    const name = text.replace(BACKEND_PREFIX_PATTERN, '');
+    if (name === text && !PATH_SETTING_PATTERN.test(optionAndKey) && !couldBePath(name, directory))
+      return [];
     const use = key === 'mem-path' ? 'ram' : isBlock ? 'image' : 'other';
-    return [{ name, use, drivers, isReadOnly: isProtected || READ_ONLY.test(place) }];
+    return [
+      {
+        name,
+        use,
+        drivers,
+        isReadOnly: isReadOnlyDrive || READ_ONLY_SETTING_PATTERN.test(optionAndKey),
+      },
+    ];
   });
 }
 

@@ -5,9 +5,9 @@
 import { lstatSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, textOf, workingDirectoryOf } from '../../vmm/find-process.ts';
+import { commandLine, readTextOrEmpty, workingDirectoryOf } from '../../vmm/find-process.ts';
 
-const BYTES_MAX = 16;
+const PID_FILE_BYTES_MAX = 16;
 
 /** The file that the process was told to write. */
 export function pidFileOf(pid: number): string | null {
@@ -20,9 +20,10 @@ export function pidFileOf(pid: number): string | null {
 export function writePidFile(path: string, pid: number): void {
   const stat = lstatSync(path, { throwIfNoEntry: false });
   if (stat !== undefined) {
-    const former = stat.isFile() && stat.size <= BYTES_MAX ? textOf(path).trim() : '';
-    if (!/^\d+$/.test(former) || Number(former) === pid) return;
-    const [program = 'qemu'] = commandLine(Number(former));
+    const previousPid =
+      stat.isFile() && stat.size <= PID_FILE_BYTES_MAX ? readTextOrEmpty(path).trim() : '';
+    if (!/^\d+$/.test(previousPid) || Number(previousPid) === pid) return;
+    const [program = 'qemu'] = commandLine(Number(previousPid));
     if (!/qemu|kvm/.test(basename(program))) return;
     rmSync(path);
   }

@@ -13,63 +13,64 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { isPortTaken } from '../../vmm/host/tcp-ports.ts';
-import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
-import { withChardevs } from '../chardevs.ts';
-import { recordingOf } from './created-files.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
+import { mapChardevs } from '../chardevs.ts';
+import { recordingFileOf } from './created-files.ts';
 
-interface Trial {
+interface DryRunContext {
   /** An unused path in the run directory, which is removed afterwards. */
-  scratch(): string;
+  newScratchPath(): string;
   /** Refuses the VM unless this host has the file, device or socket. */
-  needFile(path: string): void;
+  requireFile(path: string): void;
   /** Refuses the VM if something listens on the TCP port. An empty host means every address. */
-  needPort(host: string, port: string): void;
+  requireFreePort(host: string, port: string): void;
 }
 
 /** What a dry run makes of an option's value, by the option's name. Character devices are below. */
-const TRIALS: ReadonlyMap<string, (value: string, trial: Trial) => string> = new Map([
-  ['netdev', trialNetwork],
-  ['nic', trialNetwork],
-  ['net', trialNetwork],
-  ['object', (value, trial) => trialMemoryFile(withSettingOff(value, 'prealloc'), trial)],
-  ['overcommit', (value) => withSettingOff(value, 'mem-lock')],
-  ['vnc', withScratchSockets],
-  ['display', withScratchSockets],
-  ['spice', trialSpice],
-  ['audiodev', trialAudio],
-  ['audio', trialAudio],
-]);
+const DRY_RUN_REWRITES: ReadonlyMap<string, (value: string, dryRun: DryRunContext) => string> =
+  new Map([
+    ['netdev', dryRunNetwork],
+    ['nic', dryRunNetwork],
+    ['net', dryRunNetwork],
+    ['object', (value, dryRun) => dryRunMemoryFile(withSettingOff(value, 'prealloc'), dryRun)],
+    ['overcommit', (value) => withSettingOff(value, 'mem-lock')],
+    ['vnc', withScratchSockets],
+    ['display', withScratchSockets],
+    ['spice', dryRunSpice],
+    ['audiodev', dryRunAudio],
+    ['audio', dryRunAudio],
+  ]);
 
 /**
  * These take a device of the host, or talk to their server as QEMU starts. Such a server may end
  * with its first client, as virtiofsd does.
  */
-const NEEDS_SERVER =
+const SERVER_BACKED_TYPE_PATTERN =
   /vhost-user|vfio-user|^(?:ivshmem-doorbell|vde|pr-manager-helper|usb-host|input-(?:linux|barrier))$/;
 
 /** False if no QEMU with these arguments can start without an effect. */
-export function canBeTried(args: readonly string[]): boolean {
+export function supportsDryRun(args: readonly string[]): boolean {
   return !readCommandLine(args).some(needsServer);
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` for something that the VM would miss on this host. */
-export function trialArguments(
+export function dryRunArguments(
   vm: string,
   args: readonly string[],
   workingDirectory: string,
 ): readonly string[] {
-  const trial = trialOf(vm, workingDirectory);
-  const options = withChardevs(readCommandLine(args), (chardev) => trialChardev(chardev, trial));
-  const trialOptions = options.map((option) => {
+  const dryRun = createDryRunContext(vm, workingDirectory);
+  const options = mapChardevs(readCommandLine(args), (chardev) => dryRunChardev(chardev, dryRun));
+  const dryRunOptions = options.map((option) => {
     const { name, value } = option;
-    const recording = recordingOf(option);
-    if (recording !== null) return recording.withPath(trial.scratch());
-    const rewrite = TRIALS.get(name);
+    const recording = recordingFileOf(option);
+    if (recording !== null) return recording.withPath(dryRun.newScratchPath());
+    const rewrite = DRY_RUN_REWRITES.get(name);
     return rewrite === undefined || value === null
       ? option
-      : { name, value: rewrite(value, trial) };
+      : { name, value: rewrite(value, dryRun) };
   });
-  return writeCommandLine(trialOptions.filter(({ name }) => name !== 'mem-prealloc'));
+  return writeCommandLine(dryRunOptions.filter(({ name }) => name !== 'mem-prealloc'));
 }
 
 /** Allocating a large VM's RAM would take minutes, and the check of free memory covers it. */
@@ -82,21 +83,23 @@ function withSettingOff(value: string, key: string): string {
 function needsServer({ name, value }: CommandOption): boolean {
   if (!['device', 'netdev', 'nic', 'object'].includes(name)) return false;
   const settings = Settings.read(value ?? '', 'type');
-  return ['type', 'driver', 'qom-type'].some((key) => NEEDS_SERVER.test(settings.get(key) ?? ''));
+  return ['type', 'driver', 'qom-type'].some((key) =>
+    SERVER_BACKED_TYPE_PATTERN.test(settings.get(key) ?? ''),
+  );
 }
 
-function trialOf(vm: string, workingDirectory: string): Trial {
+function createDryRunContext(vm: string, workingDirectory: string): DryRunContext {
   let count = 0;
   const refuse = (what: string, hint: string): never => {
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', `"${vm}" needs ${what}`, { hint });
   };
   return {
-    scratch: () => `${RUN_DIRECTORY}/scratch-${++count}`,
-    needFile: (path) => {
+    newScratchPath: () => `${RUN_DIRECTORY_PLACEHOLDER}/scratch-${++count}`,
+    requireFile: (path) => {
       if (existsSync(resolve(workingDirectory, path))) return;
       refuse(`${path}, which this host lacks`, 'Create it there, or start the program that does.');
     },
-    needPort: (host, port) => {
+    requireFreePort: (host, port) => {
       if (!isPortTaken(host, Number(port))) return;
       refuse(
         `the TCP port ${port}, which is in use on this host`,
@@ -106,64 +109,64 @@ function trialOf(vm: string, workingDirectory: string): Trial {
   };
 }
 
-function trialChardev(originalSettings: Settings, trial: Trial): Settings {
+function dryRunChardev(originalSettings: Settings, dryRun: DryRunContext): Settings {
   const chardev = originalSettings.has('logfile')
-    ? originalSettings.with({ logfile: trial.scratch() })
+    ? originalSettings.with({ logfile: dryRun.newScratchPath() })
     : originalSettings;
   const backend = chardev.get('backend');
   const path = chardev.get('path');
   // What lies in the run directory was made for this QEMU.
-  if (path?.startsWith(RUN_DIRECTORY)) return chardev;
-  const replaced = (settings: Readonly<Record<string, string>>): Settings =>
+  if (path?.startsWith(RUN_DIRECTORY_PLACEHOLDER)) return chardev;
+  const withBackend = (settings: Readonly<Record<string, string>>): Settings =>
     chardev.without((key) => key !== 'id' && key !== 'mux').with(settings);
   switch (backend) {
     case 'file':
     case 'pty':
-      return path === null ? chardev : replaced({ backend, path: trial.scratch() });
+      return path === null ? chardev : withBackend({ backend, path: dryRun.newScratchPath() });
     case 'socket':
       // A descriptor of the source does not exist here, and QEMU says so.
       if (chardev.has('fd')) return chardev;
-      checkSocket(chardev, trial);
-      return replaced({ backend, path: trial.scratch(), server: 'on', wait: 'off' });
+      checkSocket(chardev, dryRun);
+      return withBackend({ backend, path: dryRun.newScratchPath(), server: 'on', wait: 'off' });
     case 'pipe':
-      trial.needFile(existsSync(`${path}.in`) ? `${path}.out` : (path ?? ''));
-      return replaced({ backend: 'null' });
+      dryRun.requireFile(existsSync(`${path}.in`) ? `${path}.out` : (path ?? ''));
+      return withBackend({ backend: 'null' });
     case 'serial':
     case 'parallel':
-      trial.needFile(path ?? '');
-      return replaced({ backend: 'null' });
+      dryRun.requireFile(path ?? '');
+      return withBackend({ backend: 'null' });
     case 'udp':
-      return replaced({ backend: 'null' });
+      return withBackend({ backend: 'null' });
     default:
       return chardev;
   }
 }
 
-function checkSocket(socket: Settings, trial: Trial): void {
+function checkSocket(socket: Settings, dryRun: DryRunContext): void {
   const [path, port] = [socket.get('path'), socket.get('port')];
   if (socket.isOn('server')) {
-    if (port !== null && !socket.has('to')) trial.needPort(socket.get('host') ?? '', port);
+    if (port !== null && !socket.has('to')) dryRun.requireFreePort(socket.get('host') ?? '', port);
     return;
   }
-  const mayWait = ['reconnect', 'reconnect-ms'].some((key) => Number(socket.get(key)) > 0);
-  if (path !== null && !mayWait && !socket.isOn('abstract')) trial.needFile(path);
+  const willReconnect = ['reconnect', 'reconnect-ms'].some((key) => Number(socket.get(key)) > 0);
+  if (path !== null && !willReconnect && !socket.isOn('abstract')) dryRun.requireFile(path);
 }
 
-function trialNetwork(value: string, trial: Trial): string {
+function dryRunNetwork(value: string, dryRun: DryRunContext): string {
   const settings = Settings.read(value, 'type');
   const type = settings.get('type') ?? (settings.has('hostfwd') ? 'user' : null);
   if (type === 'user') {
     for (const [, host = '', port = ''] of value.matchAll(/hostfwd=(?:tcp)?:([\d.]*):(\d+)-/g)) {
-      trial.needPort(host, port);
+      dryRun.requireFreePort(host, port);
     }
     return String(settings.with({ hostfwd: null, guestfwd: null }));
   }
   if (!/^(?:socket|stream|dgram|l2tpv3)$/.test(type ?? '')) return value;
   const [, host = '', port] = /^(.*):(\d+)$/.exec(settings.get('listen') ?? '') ?? [];
-  if (port !== undefined) trial.needPort(host, port);
+  if (port !== undefined) dryRun.requireFreePort(host, port);
   const flat = settings.flat();
   if (type === 'stream' && flat.isOn('server') && flat.has('addr.port')) {
-    trial.needPort(flat.get('addr.host') ?? '', flat.get('addr.port') ?? '');
+    dryRun.requireFreePort(flat.get('addr.host') ?? '', flat.get('addr.port') ?? '');
   }
   // A backend that is connected to nothing, on a port that the kernel picks.
   const nicSettings = settings.without((key) => !/^(?:id|model|mac|name)$/.test(key));
@@ -171,17 +174,17 @@ function trialNetwork(value: string, trial: Trial): string {
 }
 
 /** QEMU creates a memory backend's file, or sets the size of an empty one. */
-function trialMemoryFile(value: string, trial: Trial): string {
+function dryRunMemoryFile(value: string, dryRun: DryRunContext): string {
   const settings = Settings.read(value, 'qom-type');
   const path = settings.get('mem-path');
   if (path === null || path.startsWith('/proc/') || existsSync(path)) return value;
-  trial.needFile(dirname(path));
+  dryRun.requireFile(dirname(path));
   // In a directory, QEMU uses a file without a name.
   return String(settings.with({ 'mem-path': dirname(path) }));
 }
 
 /** The other drivers open a sound card, or connect to a sound server. */
-function trialAudio(value: string): string {
+function dryRunAudio(value: string): string {
   const settings = Settings.read(value, 'driver');
   if (/^(?:none|spice|dbus)$/.test(settings.get('driver') ?? '')) return value;
   return String(
@@ -189,12 +192,15 @@ function trialAudio(value: string): string {
   );
 }
 
-function trialSpice(value: string, trial: Trial): string {
+function dryRunSpice(value: string, dryRun: DryRunContext): string {
   const settings = Settings.read(value, 'port');
-  return settings.isOn('unix') ? String(settings.with({ addr: trial.scratch() })) : value;
+  return settings.isOn('unix') ? String(settings.with({ addr: dryRun.newScratchPath() })) : value;
 }
 
-function withScratchSockets(value: string, trial: Trial): string {
-  const scratch = value.replace(/(?<=^|=)unix:(?:[^,]|,,)+/g, () => `unix:${trial.scratch()}`);
+function withScratchSockets(value: string, dryRun: DryRunContext): string {
+  const scratch = value.replace(
+    /(?<=^|=)unix:(?:[^,]|,,)+/g,
+    () => `unix:${dryRun.newScratchPath()}`,
+  );
   return scratch === value ? value : scratch.replace(/,reverse(?:=\w+)?(?=,|$)/, '');
 }

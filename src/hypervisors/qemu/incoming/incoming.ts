@@ -18,10 +18,10 @@ import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { Arrival } from '../../../protocols/qemu/destination/arrival.ts';
 import type {
   ArrivalEffect,
+  ArrivalEnding,
+  ArrivalFailure,
   ArrivalInput,
   ArrivalTag,
-  Ending,
-  Failure,
 } from '../../../protocols/qemu/destination/arrival-types.ts';
 import type {
   DataPathOptions,
@@ -51,7 +51,7 @@ export interface IncomingDependencies {
   readonly options: IncomingOptions;
 }
 
-const DIRECT: DestinationPath = { kind: 'direct', reason: null };
+const DIRECT_DATA_PATH: DestinationPath = { kind: 'direct', reason: null };
 
 export class QemuIncoming implements IncomingQemu {
   readonly endpoint: IncomingEndpoint;
@@ -64,7 +64,7 @@ export class QemuIncoming implements IncomingQemu {
   /** The answer to a load that has succeeded, while the network hook still runs. */
   #deferredLoadAnswer: (() => void) | null = null;
   #onResumed: Completion<Guest> = () => {};
-  readonly #onEnded: Record<Ending, (() => void)[]> = {
+  readonly #callbacksByEnding: Record<ArrivalEnding, (() => void)[]> = {
     arrivePaused: [],
     suspend: [],
     discard: [],
@@ -76,14 +76,14 @@ export class QemuIncoming implements IncomingQemu {
   /** Throws when the link is closed or the RAM cannot be mapped. */
   constructor(dependencies: IncomingDependencies) {
     const { clock, slot, qemu, options } = dependencies;
-    const path = qemu?.path ?? DIRECT;
+    const path = qemu?.path ?? DIRECT_DATA_PATH;
     const isDirect = path.kind === 'direct';
     this.#dependencies = dependencies;
     this.#currentQemu = qemu;
     this.keepsPages = isDirect && slot.keepsRam;
     const arrival = new Arrival({
       isDirect,
-      keepsPages: this.keepsPages,
+      ramOutlivesQemu: this.keepsPages,
       isStarting: qemu === null,
     });
     this.#runner = new MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>({
@@ -100,7 +100,7 @@ export class QemuIncoming implements IncomingQemu {
       path,
       dataPathOptions: dependencies.dataPathOptions,
       incoming: options,
-      qemuPath: qemu?.streamPath ?? null,
+      qemuSocketPath: qemu?.streamPath ?? null,
       onEvent: (event) => this.#onReceiveEvent(event),
       onLost: () => this.#runner.send(this.#qemuLostInput('droppedStream')),
     });
@@ -110,7 +110,7 @@ export class QemuIncoming implements IncomingQemu {
 
   /** Starts the first QEMU, on RAM in which pages are already arriving. */
   start(): void {
-    this.#launch(DIRECT);
+    this.#launch(DIRECT_DATA_PATH);
   }
 
   get #qemu(): WaitingQemu {
@@ -123,7 +123,7 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   get remarks(): MigrationWarnings | null {
-    return this.#dependencies.slot.remarks ?? null;
+    return this.#dependencies.slot.warnings ?? null;
   }
 
   get reference(): GuestReference {
@@ -131,7 +131,7 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   recheck(done: Completion<void>): void {
-    if (this.#currentQemu?.recheck) this.#currentQemu.recheck(done);
+    if (this.#currentQemu?.recheckResources) this.#currentQemu.recheckResources(done);
     else this.#answer(done, succeeded(undefined));
   }
 
@@ -182,19 +182,19 @@ export class QemuIncoming implements IncomingQemu {
     });
   }
 
-  #end(ending: Ending, finish: () => void): void {
+  #end(ending: ArrivalEnding, finish: () => void): void {
     this.#releaseAnswer();
-    this.#onEnded[ending].push(finish);
+    this.#callbacksByEnding[ending].push(finish);
     this.#runner.send({ type: 'end', how: ending });
   }
 
   get #isRepeatable(): boolean {
-    return this.#transfers.feeder.isRepeatable;
+    return this.#transfers.feeder.canFeedReplacement;
   }
 
   #qemuLostInput(type: 'exited' | 'droppedStream'): ArrivalInput {
-    const { isRepeatable, hasBegun = false } = this.#transfers.feeder;
-    return { type, isRepeatable, hasBegun };
+    const { canFeedReplacement, hasBegun = false } = this.#transfers.feeder;
+    return { type, isRepeatable: canFeedReplacement, hasStreamBegun: hasBegun };
   }
 
   #onReceiveEvent(event: ByteReceiveEvent): void {
@@ -211,7 +211,7 @@ export class QemuIncoming implements IncomingQemu {
       case 'revoke':
         return this.#runAndReport('revoked', () => this.#transfers.revoke());
       case 'settle':
-        return this.#runAndReport('settled', () => this.#qemu.guest.settle());
+        return this.#runAndReport('settled', () => this.#qemu.guest.recordImagesHere());
       case 'relaunch':
         return this.#relaunch();
       case 'reconnect':
@@ -241,12 +241,12 @@ export class QemuIncoming implements IncomingQemu {
       case 'answerResume':
         return this.#answer(this.#onResumed, this.#outcomeOf(effect.failure, this.#qemu.guest));
       case 'finish':
-        for (const finish of this.#onEnded[effect.how].splice(0)) finish();
+        for (const finish of this.#callbacksByEnding[effect.how].splice(0)) finish();
     }
   }
 
   /** Waits for the network hook, because the source hears no remark after the VM has resumed. */
-  #answerLoad(failure: Failure | null): void {
+  #answerLoad(failure: ArrivalFailure | null): void {
     const [done, outcome] = [this.#onLoaded, this.#outcomeOf(failure, undefined)];
     if (!outcome.ok || !this.#currentQemu?.awaitNetworkHook) return this.#answer(done, outcome);
     this.#deferredLoadAnswer = () => this.#answer(done, outcome);
@@ -283,11 +283,11 @@ export class QemuIncoming implements IncomingQemu {
     this.#dependencies.launcher.defer(() => done(outcome));
   }
 
-  #outcomeOf<T>(failure: Failure | null, value: T): Outcome<T> {
+  #outcomeOf<T>(failure: ArrivalFailure | null, value: T): Outcome<T> {
     return failure === null ? succeeded(value) : failed(this.#errorOf(failure));
   }
 
-  #errorOf(failure: Failure): DwcpError {
+  #errorOf(failure: ArrivalFailure): DwcpError {
     if (typeof failure !== 'string') return failure;
     const output = this.#deadQemuOutput ?? this.#currentQemu?.guest.process.lastOutput() ?? '';
     const what = `the destination QEMU ${failure}${output === '' ? '' : `: ${output}`}`;

@@ -1,4 +1,4 @@
-/** Starts a destination QEMU by running the `Startup` state machine. */
+/** Starts a destination QEMU by running the `DestinationQemuStartup` state machine. */
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, LaunchedQemu } from '../../../ports/qemu/launch.ts';
 import type {
@@ -6,7 +6,7 @@ import type {
   DestinationPath,
 } from '../../../protocols/qemu/destination/data-path.ts';
 import {
-  Startup,
+  DestinationQemuStartup,
   type StartupEffect,
   type StartupInput,
 } from '../../../protocols/qemu/destination/startup.ts';
@@ -36,11 +36,11 @@ export interface WaitingQemu extends LaunchedQemu {
  */
 export function startDestination(request: StartRequest, done: Completion<WaitingQemu>): void {
   const { slot, dataPathOptions, former, agreedPath = null, isFirst = true } = request;
-  const machine = new Startup({
+  const machine = new DestinationQemuStartup({
     dataPathOptions,
     hasPreviousQemu: former !== undefined,
     agreedPath,
-    isFirst,
+    isFirstQemu: isFirst,
   });
   let launched: LaunchedQemu | null = null;
   const qemu = (): LaunchedQemu => {

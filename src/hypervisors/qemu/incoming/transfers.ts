@@ -5,7 +5,7 @@
 
 import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { Digests, DigestTable } from '../../../ports/memory.ts';
-import type { DestinationSlot, KeptDisksOffer } from '../../../ports/qemu/launch.ts';
+import type { DestinationSlot, SharedDisksOffer } from '../../../ports/qemu/launch.ts';
 import type { ExpectedConnection } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
@@ -15,15 +15,15 @@ import {
   type DataPathOptions,
   type DestinationPath,
 } from '../../../protocols/qemu/destination/data-path.ts';
-import { type QemuEndpoint, writeEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { encodeQemuEndpoint, type QemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 import { DevicePipe } from '../../vmm/direct/device-pipe.ts';
 
-export interface TransferDependencies extends Omit<FeederOptions, 'qemuPath'> {
+export interface TransferDependencies extends Omit<FeederOptions, 'qemuSocketPath'> {
   /** Null while QEMU is starting, which only the direct path allows. */
-  readonly qemuPath: string | null;
+  readonly qemuSocketPath: string | null;
   readonly slot: DestinationSlot;
   readonly path: DestinationPath;
   readonly dataPathOptions: DataPathOptions;
@@ -38,40 +38,41 @@ export class IncomingTransfers {
    * Receives pages straight into QEMU's shared RAM. Null if they come through QEMU's migration
    * stream.
    */
-  readonly #memory: ArrivingMemory | null;
-  readonly #keptDisks: KeptDisksOffer;
-  readonly #connection: ExpectedConnection | null;
+  readonly #arrivingMemory: ArrivingMemory | null;
+  readonly #keptDisks: SharedDisksOffer;
+  readonly #dedicatedConnection: ExpectedConnection | null;
   #hasSavedDigests = false;
   /**
    * The page digests saved by `saveDigests` for verification after the VM resumes. Freed once the
    * last page's digest has been read.
    */
   #savedDigests: DigestTable | null = null;
-  #ram: RamDigests | null = null;
+  #ramDigests: RamDigests | null = null;
 
   /** Opens the transfers. If it throws, it first closes those that it had opened. */
   constructor(dependencies: TransferDependencies) {
-    const { slot, path, incoming, qemuPath } = dependencies;
+    const { slot, path, incoming, qemuSocketPath } = dependencies;
     this.#slot = slot;
     this.#options = incoming;
-    this.#memory = path.kind === 'direct' ? new ArrivingMemory(slot.mapRam(), incoming) : null;
-    let keptDisks: KeptDisksOffer | null = null;
+    this.#arrivingMemory =
+      path.kind === 'direct' ? new ArrivingMemory(slot.mapRam(), incoming) : null;
+    let keptDisks: SharedDisksOffer | null = null;
     try {
-      keptDisks = slot.offerKeptDisks(incoming);
+      keptDisks = slot.offerSharedDisks(incoming);
       this.feeder =
-        this.#memory !== null || qemuPath === null
-          ? new DevicePipe(dependencies, qemuPath)
-          : slot.openFeeder({ ...dependencies, qemuPath });
+        this.#arrivingMemory !== null || qemuSocketPath === null
+          ? new DevicePipe(dependencies, qemuSocketPath)
+          : slot.openFeeder({ ...dependencies, qemuSocketPath });
     } catch (error) {
       keptDisks?.close();
-      this.#memory?.close();
+      this.#arrivingMemory?.close();
       throw error;
     }
     this.#keptDisks = keptDisks;
-    this.#connection = acceptsDedicatedConnection(path, dependencies.dataPathOptions)
+    this.#dedicatedConnection = acceptsDedicatedConnection(path, dependencies.dataPathOptions)
       ? this.#expectConnection()
       : null;
-    this.endpoint = writeEndpoint({
+    this.endpoint = encodeQemuEndpoint({
       memory: this.#offer(dependencies),
       keptDisks: keptDisks.secrets,
     });
@@ -79,27 +80,34 @@ export class IncomingTransfers {
 
   #expectConnection(): ExpectedConnection | null {
     const { dedicated = null } = this.#options.link;
-    const take = dedicated && this.feeder.allowConnection?.();
-    return take ? dedicated.expect(take) : null;
+    const acceptConnection = dedicated && this.feeder.allowConnection?.();
+    return acceptConnection ? dedicated.expect(acceptConnection) : null;
   }
 
-  #offer({ path: { reason }, qemuPath }: TransferDependencies): QemuEndpoint['memory'] {
-    if (this.#memory !== null) {
-      const isEmpty = this.#memory.wasZeroed;
+  #offer({ path: { reason }, qemuSocketPath }: TransferDependencies): QemuEndpoint['memory'] {
+    if (this.#arrivingMemory !== null) {
+      const isEmpty = this.#arrivingMemory.wasZeroed;
       const holdsPages = this.#slot.hasFormerRam && !isEmpty;
-      return { path: 'direct', isEmpty, holdsPages, isStarting: qemuPath === null };
+      return { path: 'direct', isEmpty, holdsPages, isStarting: qemuSocketPath === null };
     }
-    const ticket = this.#connection === null ? {} : { ticket: this.#connection.ticket };
-    return { path: 'stream', takesPages: this.feeder.takesPages === true, reason, ...ticket };
+    const ticket =
+      this.#dedicatedConnection === null ? {} : { ticket: this.#dedicatedConnection.ticket };
+    return {
+      path: 'stream',
+      takesPages: this.feeder.acceptsSeparatePages === true,
+      reason,
+      ...ticket,
+    };
   }
 
   /** Revokes the source's RDMA write access to the RAM. Throws unless that certainly succeeded. */
   revoke(): void {
-    this.#memory?.revoke();
+    this.#arrivingMemory?.revoke();
   }
 
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
-    if (this.#memory !== null) return this.#memory.hashReceived(firstPage, pageCount, key);
+    if (this.#arrivingMemory !== null)
+      return this.#arrivingMemory.hashReceived(firstPage, pageCount, key);
     throw protocolViolation(
       'the source sent an invalid request: it asked for page hashes, which are not available when QEMU itself transfers the RAM',
     );
@@ -109,13 +117,14 @@ export class IncomingTransfers {
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     if (this.#hasSavedDigests)
       return done(attempt(() => this.#readSavedDigests(firstPage, pageCount)));
-    if (this.#memory !== null) return this.#memory.digests(firstPage, pageCount, done);
+    if (this.#arrivingMemory !== null)
+      return this.#arrivingMemory.digests(firstPage, pageCount, done);
     const fedTable = this.feeder.fedDigests();
     if (fedTable !== null) return done(attempt(() => fedTable(firstPage, pageCount)));
     // No digests were taken as the pages arrived, because the migration stream could not be parsed.
     // Compute them from QEMU's memory instead.
-    this.#ram ??= this.#slot.openDigests(this.#options.digestKey);
-    this.#ram.read(firstPage, pageCount, done);
+    this.#ramDigests ??= this.#slot.openDigests(this.#options.digestKey);
+    this.#ramDigests.read(firstPage, pageCount, done);
   }
 
   /**
@@ -125,12 +134,12 @@ export class IncomingTransfers {
   saveDigests(): void {
     this.#hasSavedDigests = true;
     if (this.#options.verify !== 'after') return;
-    this.#savedDigests = this.#memory?.receivedDigests() ?? this.feeder.fedDigests();
+    this.#savedDigests = this.#arrivingMemory?.receivedDigests() ?? this.feeder.fedDigests();
   }
 
   #readSavedDigests(firstPage: number, pageCount: number): Digests {
-    const keptTransfer = this.#savedDigests;
-    if (keptTransfer === null) {
+    const savedDigests = this.#savedDigests;
+    if (savedDigests === null) {
       const what =
         "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
@@ -139,14 +148,14 @@ export class IncomingTransfers {
     }
     const { memoryBytes, pageBytes } = this.#options.description;
     if (firstPage + pageCount >= memoryBytes / pageBytes) this.#savedDigests = null;
-    return keptTransfer(firstPage, pageCount);
+    return savedDigests(firstPage, pageCount);
   }
 
   close(): void {
     this.feeder.close();
-    this.#connection?.close();
-    this.#memory?.close();
-    this.#ram?.close();
+    this.#dedicatedConnection?.close();
+    this.#arrivingMemory?.close();
+    this.#ramDigests?.close();
     this.#keptDisks.close();
   }
 }

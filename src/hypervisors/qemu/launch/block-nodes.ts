@@ -10,7 +10,7 @@ import type { MediumDefinition } from '../../vmm/definition.ts';
  * Returns the options with exactly the `-blockdev` nodes that the VM's devices use now. `media`
  * maps the name of each such node to its current image.
  */
-export function withNodes(
+export function withCurrentBlockNodes(
   options: readonly CommandOption[],
   media: ReadonlyMap<string, MediumDefinition>,
 ): readonly CommandOption[] {
@@ -19,19 +19,22 @@ export function withNodes(
   const addedOptions: CommandOption[] = [];
   for (const [node, medium] of media) {
     const chain = reachableNodes(node, configured);
-    const texts = [...chain].flatMap((each) => configured.get(each)?.texts() ?? []);
-    const isConfigured = configured.has(node) && namesMedium(texts, medium);
+    const settingValues = [...chain].flatMap((each) => configured.get(each)?.texts() ?? []);
+    const isConfigured = configured.has(node) && stillOpensMedium(settingValues, medium);
     if (isConfigured) for (const each of chain) keptNodes.add(each);
-    else addedOptions.push({ name: 'blockdev', value: blockdev(node, medium) });
+    else addedOptions.push({ name: 'blockdev', value: blockdevValueFor(node, medium) });
   }
   return [...addedOptions, ...keepOnlyNodes(options, keptNodes)];
 }
 
 /** Whether options with these values still open the medium. A block job may have shortened its chain. */
-export function namesMedium(texts: readonly string[], medium: MediumDefinition): boolean {
-  if (texts.includes(medium.file)) return true;
+export function stillOpensMedium(
+  settingValues: readonly string[],
+  medium: MediumDefinition,
+): boolean {
+  if (settingValues.includes(medium.file)) return true;
   const files = [medium.file, ...medium.backingFiles].map(imageFile);
-  const paths = texts.filter((text) => text.startsWith('/'));
+  const paths = settingValues.filter((text) => text.startsWith('/'));
   return paths.includes(imageFile(medium.file)) && paths.every((path) => files.includes(path));
 }
 
@@ -78,17 +81,19 @@ export function reachableNodes(
   return nodeNames;
 }
 
-function blockdev(node: string, medium: MediumDefinition): string {
+function blockdevValueFor(node: string, medium: MediumDefinition): string {
   const { file, format, isReadOnly, isDirect } = medium;
   const nodeOptions = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
   if (file.startsWith('json:')) {
     // QEMU writes such names with dotted keys and numbers as text, which only `key=value` accepts.
     const pairs = Settings.read(file.slice(5), 'driver').with(nodeOptions).flat();
     // The name leaves out the kind of encryption. LUKS is the only one that a VM can use.
-    const secrets = pairs
+    const encryptKeyPrefixes = pairs
       .entries()
       .flatMap(([key]) => /^(.*encrypt\.)key-secret$/.exec(key)?.[1] ?? []);
-    return String(pairs.with(Object.fromEntries(secrets.map((key) => [`${key}format`, 'luks']))));
+    return String(
+      pairs.with(Object.fromEntries(encryptKeyPrefixes.map((key) => [`${key}format`, 'luks']))),
+    );
   }
   if (!file.startsWith('/')) {
     const what = `cannot recreate a hot-plugged disk on the destination: ${file} was attached while the VM ran, and such a disk can be migrated only if it is named by an absolute path, not by a URL or a relative path`;
@@ -97,10 +102,10 @@ function blockdev(node: string, medium: MediumDefinition): string {
     });
   }
   const driver = isDevice(file) ? 'host_device' : 'file';
-  const below = { driver, filename: file, cache: { direct: isDirect } };
+  const protocolNode = { driver, filename: file, cache: { direct: isDirect } };
   return JSON.stringify(
     format === driver
-      ? { ...below, ...nodeOptions }
-      : { driver: format, ...nodeOptions, file: below },
+      ? { ...protocolNode, ...nodeOptions }
+      : { driver: format, ...nodeOptions, file: protocolNode },
   );
 }

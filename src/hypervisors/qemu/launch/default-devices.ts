@@ -5,12 +5,12 @@
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
 import { DEFAULT_NETWORK } from '../runtime/port-forwards.ts';
-import { DriveNames, driveSettings, interfaceSettingsOf } from './drive-names.ts';
+import { DriveNamer, driveSettings, interfaceSettingsOf } from './drive-names.ts';
 
 /** A `-device` or a `-global` for one of these takes the default CD-ROM drive away. */
 const CDROM_REPLACING_DRIVERS = /^(?:ide|scsi)-(?:cd|hd)$/;
 /** Sets a property to its default, and so does nothing else. */
-const NO_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.share-rw=off' };
+const SUPPRESS_DEFAULT_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.share-rw=off' };
 
 /** Adds what gives `options` the default devices of `configuredDrives`, with which the VM was started. */
 export function withDefaultDevices(
@@ -20,10 +20,16 @@ export function withDefaultDevices(
 ): readonly CommandOption[] {
   if (configuredDrives.some(({ name }) => name === 'nodefaults')) return options;
   const added: CommandOption[] = [];
-  const [hadDisk, hasDisk] = [configuredDrives.some(replacesCdrom), options.some(replacesCdrom)];
-  if (hadDisk && !hasDisk) added.push(NO_CDROM);
-  if (!hadDisk && hasDisk) added.push(...defaultCdrom(options, vm));
-  const [hadNetwork, hasNetwork] = [configuredDrives.some(isNetwork), options.some(isNetwork)];
+  const [hadCdromReplacement, hasCdromReplacement] = [
+    configuredDrives.some(replacesCdrom),
+    options.some(replacesCdrom),
+  ];
+  if (hadCdromReplacement && !hasCdromReplacement) added.push(SUPPRESS_DEFAULT_CDROM);
+  if (!hadCdromReplacement && hasCdromReplacement) added.push(...defaultCdromOptions(options, vm));
+  const [hadNetwork, hasNetwork] = [
+    configuredDrives.some(isNetworkOption),
+    options.some(isNetworkOption),
+  ];
   if (hadNetwork && !hasNetwork) added.push({ name: 'nic', value: 'none' });
   if (!hadNetwork && hasNetwork) added.push(...DEFAULT_NETWORK);
   return [...options, ...added];
@@ -35,13 +41,13 @@ function replacesCdrom({ name, value }: CommandOption): boolean {
   return CDROM_REPLACING_DRIVERS.test(driver ?? '');
 }
 
-function isNetwork({ name }: CommandOption): boolean {
+function isNetworkOption({ name }: CommandOption): boolean {
   return name === 'net' || name === 'nic' || name === 'netdev';
 }
 
 /** Nothing if the drive has an option already, as it does once a disc is inserted. */
-function defaultCdrom(options: readonly CommandOption[], vm: VmDefinition): CommandOption[] {
-  const names = new DriveNames(vm.machine);
+function defaultCdromOptions(options: readonly CommandOption[], vm: VmDefinition): CommandOption[] {
+  const names = new DriveNamer(vm.machine);
   const configuredDrives = options
     .flatMap((option) => driveSettings(option) ?? [])
     .map((d) => names.next(d));

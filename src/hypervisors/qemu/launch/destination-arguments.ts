@@ -13,22 +13,22 @@ import {
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { withRunTimeOptions } from '../runtime/run-time.ts';
-import { isMentioned, runningVm } from '../runtime/running-vm.ts';
-import { withNodes } from './block-nodes.ts';
+import { isNamedInOptions, runningVm } from '../runtime/running-vm.ts';
+import { withCurrentBlockNodes } from './block-nodes.ts';
 import { withDefaultDevices } from './default-devices.ts';
 import { withDeviceAddresses, withUsbPorts } from './device-addresses.ts';
 import { devicePaths } from './device-paths.ts';
-import { withDrives } from './drives.ts';
+import { withCurrentDriveMedia } from './drives.ts';
 import { withGenerationId } from './generation-id.ts';
-import { type Network, networkOption } from './networks.ts';
+import { hotPluggedNetdevOption, type NetworkBackend } from './networks.ts';
 import { withoutDropCacheSetting } from './page-cache.ts';
 import {
   deviceOption,
-  isPlugged,
-  moduleOptions,
+  isHotPlugged,
+  memoryModuleBackendOptions,
   type PluggedDevice,
-  readPlugged,
-  refuseModule,
+  readDeviceSettings,
+  refuseBuslessDevice,
   sortParentsFirst,
 } from './plugged-devices.ts';
 
@@ -39,7 +39,7 @@ export interface DestinationArgumentInputs {
   readonly args: readonly string[];
   /** The directory against which relative paths resolve. */
   readonly workingDirectory: string;
-  readonly networks: readonly Network[];
+  readonly networks: readonly NetworkBackend[];
   readonly pid: number;
   readonly warnings: WarningCollector;
 }
@@ -47,58 +47,72 @@ export interface DestinationArgumentInputs {
 export async function destinationArguments(inputs: DestinationArgumentInputs): Promise<string[]> {
   const { qmp, vm, args, workingDirectory } = inputs;
   const plugged: DeviceDefinition[] = [];
-  for (const device of vm.devices) if (await isPlugged(qmp, device)) plugged.push(device);
+  for (const device of vm.devices) if (await isHotPlugged(qmp, device)) plugged.push(device);
   const configured = readCommandLine(args).map(withoutDropCacheSetting);
-  const left = withoutUnplugged(configured, vm, plugged);
+  const stillPluggedOptions = withoutUnpluggedDevices(configured, vm, plugged);
   const initialOptions =
-    left.length < configured.length ? await withDeviceAddresses(qmp, left, vm) : left;
-  const added: PluggedDevice[] = [];
-  for (const device of plugged) added.push(await readPlugged(qmp, device));
-  added.forEach(refuseModule);
-  const networks = withNetworks(initialOptions, added, inputs);
-  const objects = await moduleOptions(qmp, added, idsOf(initialOptions, 'object', 'qom-type'));
-  const before = [...networks, ...objects, ...sortParentsFirst(added).map(deviceOption)];
-  const placed = await withUsbPorts(qmp, before, vm);
-  const devices = withNodesOfDevices(await withGenerationId(qmp, placed, vm), vm);
-  const all = withDefaultDevices(withDrives(devices, vm, workingDirectory), configured, vm);
-  warnOfIdleNetworks(all, inputs);
+    stillPluggedOptions.length < configured.length
+      ? await withDeviceAddresses(qmp, stillPluggedOptions, vm)
+      : stillPluggedOptions;
+  const hotPluggedDevices: PluggedDevice[] = [];
+  for (const device of plugged) hotPluggedDevices.push(await readDeviceSettings(qmp, device));
+  hotPluggedDevices.forEach(refuseBuslessDevice);
+  const networks = withCurrentNetdevs(initialOptions, hotPluggedDevices, inputs);
+  const objects = await memoryModuleBackendOptions(
+    qmp,
+    hotPluggedDevices,
+    optionIdsOf(initialOptions, 'object', 'qom-type'),
+  );
+  const withPluggedDevices = [
+    ...networks,
+    ...objects,
+    ...sortParentsFirst(hotPluggedDevices).map(deviceOption),
+  ];
+  const withPinnedUsbPorts = await withUsbPorts(qmp, withPluggedDevices, vm);
+  const devices = withNodesOfDevices(await withGenerationId(qmp, withPinnedUsbPorts, vm), vm);
+  const all = withDefaultDevices(
+    withCurrentDriveMedia(devices, vm, workingDirectory),
+    configured,
+    vm,
+  );
+  warnOfUnusedNetworks(all, inputs);
   const current = await withRunTimeOptions(
     all,
     configured,
     runningVm(qmp, inputs.pid, inputs.warnings),
   );
-  return writeCommandLine(withVersion(current, vm.machine));
+  return writeCommandLine(withVersionedMachineType(current, vm.machine));
 }
 
 /** A backend that was added at run time is recreated only for its NIC. */
-function warnOfIdleNetworks(
+function warnOfUnusedNetworks(
   options: readonly CommandOption[],
   inputs: DestinationArgumentInputs,
 ): void {
   for (const { id, type } of inputs.networks) {
-    if (/^(?:#|__org)/.test(id) || isMentioned(id, options)) continue;
+    if (/^(?:#|__org)/.test(id) || isNamedInOptions(id, options)) continue;
     inputs.warnings.warn(`network ${id} (${type}) was added while the VM ran, and is left behind`);
   }
 }
 
-function idsOf(
+function optionIdsOf(
   options: readonly CommandOption[],
   name: string,
-  implied: string,
+  impliedKey: string,
 ): ReadonlySet<string> {
   const values = options.flatMap((option) => (option.name === name ? [option.value ?? ''] : []));
-  return new Set(values.flatMap((value) => Settings.read(value, implied).get('id') ?? []));
+  return new Set(values.flatMap((value) => Settings.read(value, impliedKey).get('id') ?? []));
 }
 
 /** Drops unplugged devices, even when a hot-plugged device has reused the id. */
-function withoutUnplugged(
+function withoutUnpluggedDevices(
   options: readonly CommandOption[],
   vm: VmDefinition,
   plugged: readonly DeviceDefinition[],
 ): readonly CommandOption[] {
   const paths = devicePaths(options, vm);
-  const first = vm.devices.filter((device) => !plugged.includes(device));
-  const initialPaths = new Set(first.map(({ path }) => path));
+  const coldPluggedDevices = vm.devices.filter((device) => !plugged.includes(device));
+  const initialPaths = new Set(coldPluggedDevices.map(({ path }) => path));
   return options.filter((option) => {
     const path = paths.get(option);
     return path === undefined || initialPaths.has(path);
@@ -106,21 +120,24 @@ function withoutUnplugged(
 }
 
 /** Drops removed network backends and adds the backends of hot-plugged NICs. */
-function withNetworks(
+function withCurrentNetdevs(
   options: readonly CommandOption[],
-  added: readonly PluggedDevice[],
+  hotPluggedDevices: readonly PluggedDevice[],
   { networks, pid }: DestinationArgumentInputs,
 ): readonly CommandOption[] {
-  const configured = idsOf(options, 'netdev', 'type');
+  const configured = optionIdsOf(options, 'netdev', 'type');
   const remainingOptions = options.filter(({ name, value }) => {
     const id = name === 'netdev' ? Settings.read(value ?? '', 'type').get('id') : null;
     return id === null || networks.some((network) => network.id === id);
   });
-  const wanted = added.flatMap(({ settings }) => {
+  const missingNetdevIds = hotPluggedDevices.flatMap(({ settings }) => {
     const id = settings['netdev'];
     return typeof id === 'string' && !configured.has(id) ? [id] : [];
   });
-  return [...remainingOptions, ...wanted.map((id) => networkOption(id, networks, pid))];
+  return [
+    ...remainingOptions,
+    ...missingNetdevIds.map((id) => hotPluggedNetdevOption(id, networks, pid)),
+  ];
 }
 
 /** Points each device at its current block node, which a snapshot may have changed. */
@@ -139,18 +156,18 @@ function withNodesOfDevices(
     const drive = drives.find(({ name }) => name === path || name.startsWith(`${path}/`));
     if (drive === undefined) return option;
     const settings = Settings.read(option.value ?? '', 'driver');
-    const node = drive.medium === null ? null : nameNode(drive.medium, nodes);
+    const node = drive.medium === null ? null : ensureNodeName(drive.medium, nodes);
     if (settings.get('drive') === node) return option;
     return { name: 'device', value: String(settings.with({ drive: node })) };
   });
-  return withNodes(repointedOptions, nodes);
+  return withCurrentBlockNodes(repointedOptions, nodes);
 }
 
 /**
  * Gives the medium a usable node name, because QEMU's generated names are invalid on a command
  * line.
  */
-function nameNode(medium: MediumDefinition, nodes: Map<string, MediumDefinition>): string {
+function ensureNodeName(medium: MediumDefinition, nodes: Map<string, MediumDefinition>): string {
   if (!hasGeneratedNodeName(medium)) return medium.nodeName;
   let count = 0;
   while (nodes.has(`dwcp-${count}`)) count += 1;
@@ -163,7 +180,10 @@ function hasGeneratedNodeName({ nodeName }: MediumDefinition): boolean {
 }
 
 /** Pins the versioned machine type, because an alias such as `q35` differs between QEMU releases. */
-function withVersion(options: readonly CommandOption[], machine: string): readonly CommandOption[] {
+function withVersionedMachineType(
+  options: readonly CommandOption[],
+  machine: string,
+): readonly CommandOption[] {
   const types = options.flatMap(({ name, value }) => {
     const isMachine = name === 'machine' || name === 'M';
     return isMachine ? [Settings.read(value ?? '', 'type').get('type')] : [];

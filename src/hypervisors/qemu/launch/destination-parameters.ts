@@ -1,19 +1,19 @@
 /** The launch settings of a destination QEMU, validated because they come from a peer. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import { readLaunchMemory } from '../../../protocols/qemu/launch-memory.ts';
+import { readOfferedDataPath } from '../../../protocols/qemu/launch-memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { asDefinition, differenceBetween, type VmDefinition } from '../../vmm/definition.ts';
-import { NAMED_FILES } from '../../vmm/disks/contents/named-files.ts';
+import { NAMED_FILES_KEY } from '../../vmm/disks/contents/named-files.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
-import { asRamBlocks, type RamBlocks } from '../checks/ram-blocks.ts';
+import { asRamBlocks, type RamBlockSizes } from '../checks/ram-blocks.ts';
 import { asConfinement, type Confinement } from '../confinement/confinement.ts';
 import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asPermissions, type SourcePermissions } from '../host-files/directories.ts';
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
 import { type Attachment, parseAttachments } from '../network/attachment.ts';
-import { ATTACHMENTS_TERM } from '../network/source-warnings.ts';
+import { ATTACHMENTS_EXPECTATION } from '../network/source-warnings.ts';
 import { plainTaps } from '../network/tap-options.ts';
 import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
 import { asTpmParameters, type TpmParameters } from '../tpm/parameters.ts';
@@ -21,9 +21,9 @@ import { asTpmParameters, type TpmParameters } from '../tpm/parameters.ts';
 /** The terms that a source may expect (`WarningCollector.expect`), and that this release acts on. */
 export const HONOURED_EXPECTATIONS: readonly string[] = [
   // One on each line.
-  ATTACHMENTS_TERM,
+  ATTACHMENTS_EXPECTATION,
   'confinement',
-  NAMED_FILES,
+  NAMED_FILES_KEY,
   'settings',
   'bitmaps',
 ];
@@ -49,7 +49,7 @@ export interface DestinationParameters {
    * then gets whatever CPU its arguments yield on this host.
    */
   readonly cpu: GuestCpu | null;
-  readonly ramBlocks: RamBlocks;
+  readonly ramBlocks: RamBlockSizes;
   readonly tpm: TpmParameters | null;
   /**
    * The source QEMU's own migration settings, to be restored here after the migration. Null if the
@@ -70,13 +70,13 @@ export function readDestinationParameters(
   const { folder, sharedDisks, pidFile } = launch;
   return {
     args: checkPeerArguments(args),
-    isDirectOffered: readLaunchMemory(launch) === 'direct',
+    isDirectOffered: readOfferedDataPath(launch) === 'direct',
     awaitsStart: launch['awaitsStart'] === true,
     workingDirectory: typeof folder === 'string' ? folder : '',
-    sharedDisks: Array.isArray(sharedDisks) ? sharedDisks.filter(isText) : [],
+    sharedDisks: Array.isArray(sharedDisks) ? sharedDisks.filter(isString) : [],
     monitors: asMonitors(launch['monitors']),
     confinement: asConfinement(launch['confinement']),
-    pidFile: isText(pidFile) && pidFile.startsWith('/') ? pidFile : null,
+    pidFile: isString(pidFile) && pidFile.startsWith('/') ? pidFile : null,
     permissions: asPermissions(launch['permissions']),
     taps: taps ?? [],
     vm: asDefinition(launch['vm']),
@@ -87,7 +87,7 @@ export function readDestinationParameters(
   };
 }
 
-function isText(value: unknown): value is string {
+function isString(value: unknown): value is string {
   return typeof value === 'string';
 }
 
@@ -109,14 +109,14 @@ export function checkDefinition(name: string, expected: VmDefinition, actual: Vm
 export function checkMachine(expected: GuestDescription, actual: GuestDescription): void {
   const keys = new Set([...Object.keys(expected.machine), ...Object.keys(actual.machine)]);
   const pairs = [...keys].map((key) => [key, expected.machine[key], actual.machine[key]] as const);
-  for (const [key, theirs, ours] of [
+  for (const [key, sourceValue, destinationValue] of [
     ...pairs,
     ['memoryBytes', expected.memoryBytes, actual.memoryBytes] as const,
   ]) {
-    if (theirs === ours) continue;
+    if (sourceValue === destinationValue) continue;
     throw new DwcpError(
       'ERR_DWCP_INCOMPATIBLE',
-      `the virtual hardware would differ after the migration: ${key} of "${expected.name}" is ${theirs} at the source and ${ours} at the destination`,
+      `the virtual hardware would differ after the migration: ${key} of "${expected.name}" is ${sourceValue} at the source and ${destinationValue} at the destination`,
       { hint: 'Both hosts need a QEMU that has this machine type and CPU model.' },
     );
   }

@@ -4,10 +4,10 @@
  * match the guest's state.
  */
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
-import { idOf, type VmDefinition } from '../../vmm/definition.ts';
+import { deviceIdOf, type VmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { devicePaths } from './device-paths.ts';
-import { readPlugged } from './plugged-devices.ts';
+import { readDeviceSettings } from './plugged-devices.ts';
 
 /** The address properties of PCI, SCSI, virtio-serial and memory devices. */
 const ADDRESS_PROPERTIES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun', 'nr', 'slot']);
@@ -18,9 +18,9 @@ export function withDeviceAddresses(
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): Promise<readonly CommandOption[]> {
-  return withSettings(options, vm, async (path) => {
+  return withExtraDeviceSettings(options, vm, async (path) => {
     const device = vm.devices.find((each) => each.path === path);
-    const settings = device === undefined ? {} : (await readPlugged(qmp, device)).settings;
+    const settings = device === undefined ? {} : (await readDeviceSettings(qmp, device)).settings;
     return Object.fromEntries(
       Object.entries(settings).filter(([key]) => ADDRESS_PROPERTIES.has(key)),
     );
@@ -39,13 +39,13 @@ export async function withUsbPorts(
   if (!vm.devices.some(({ type }) => type.startsWith('usb-'))) return options;
   const usbListing = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usb' });
   const rows = [...usbListing.matchAll(/, Port (\d+), .*, ID: (\S+)/g)];
-  return withSettings(options, vm, async (path) => {
-    const port = rows.find(([, , id]) => id === idOf(path))?.[1];
+  return withExtraDeviceSettings(options, vm, async (path) => {
+    const port = rows.find(([, , id]) => id === deviceIdOf(path))?.[1];
     return port === undefined ? {} : { port };
   });
 }
 
-async function withSettings(
+async function withExtraDeviceSettings(
   options: readonly CommandOption[],
   vm: VmDefinition,
   settingsAt: (path: string) => Promise<Readonly<Record<string, unknown>>>,
@@ -54,9 +54,9 @@ async function withSettings(
   const changed: CommandOption[] = [];
   for (const option of options) {
     const path = paths.get(option);
-    const more = path === undefined ? {} : await settingsAt(path);
-    const value = String(Settings.read(option.value ?? '', 'driver').with(more));
-    changed.push(Object.keys(more).length === 0 ? option : { ...option, value });
+    const extraSettings = path === undefined ? {} : await settingsAt(path);
+    const value = String(Settings.read(option.value ?? '', 'driver').with(extraSettings));
+    changed.push(Object.keys(extraSettings).length === 0 ? option : { ...option, value });
   }
   return changed;
 }

@@ -13,25 +13,34 @@ export function devicePaths(
 ): ReadonlyMap<CommandOption, string> {
   const types = new Map(vm.devices.map(({ path, type }) => [path, type]));
   const paths = new Map<CommandOption, string>();
-  const nameless: (readonly [CommandOption, string])[] = [];
-  const fromJson: (readonly [CommandOption, string])[] = [];
-  let disks = 0;
+  const keyValueDevices: (readonly [CommandOption, string])[] = [];
+  const jsonDevices: (readonly [CommandOption, string])[] = [];
+  let virtioDriveCount = 0;
   for (const option of options) {
-    if (driveSettings(option)?.get('if') === 'virtio') disks += 1;
+    if (driveSettings(option)?.get('if') === 'virtio') virtioDriveCount += 1;
     if (option.name !== 'device') continue;
     const value = option.value ?? '';
     const settings = Settings.read(value, 'driver');
     const id = settings.get('id');
     if (id !== null) paths.set(option, `/machine/peripheral/${id}`);
-    else (value.startsWith('{') ? fromJson : nameless).push([option, settings.get('driver') ?? '']);
+    else
+      (value.startsWith('{') ? jsonDevices : keyValueDevices).push([
+        option,
+        settings.get('driver') ?? '',
+      ]);
   }
   // QEMU creates JSON devices last, after the implicit devices of `if=virtio` drives.
-  const turns = [...nameless, ...Array.from({ length: disks }, () => null), ...fromJson];
-  turns.forEach((turn, index) => {
+  const creationOrder = [
+    ...keyValueDevices,
+    ...Array.from({ length: virtioDriveCount }, () => null),
+    ...jsonDevices,
+  ];
+  creationOrder.forEach((anonymousDevice, index) => {
     const path = `/machine/peripheral-anon/device[${index}]`;
     // Match the type by prefix, because QEMU expands an alias such as `virtio-blk` to
     // `virtio-blk-pci`.
-    if (turn !== null && types.get(path)?.startsWith(turn[1])) paths.set(turn[0], path);
+    if (anonymousDevice !== null && types.get(path)?.startsWith(anonymousDevice[1]))
+      paths.set(anonymousDevice[0], path);
   });
   return paths;
 }

@@ -3,19 +3,19 @@ import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { DriveDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
-import { namesMedium } from './block-nodes.ts';
-import { DriveNames, driveSettings, interfaceSettingsOf } from './drive-names.ts';
+import { stillOpensMedium } from './block-nodes.ts';
+import { DriveNamer, driveSettings, interfaceSettingsOf } from './drive-names.ts';
 
 /** The keys that describe the medium. All other keys describe the drive and survive a change of medium. */
 export const MEDIUM_KEY_PATTERN: RegExp =
   /^(?:file|filename|format|driver|readonly|read-only|snapshot|size|offset|key-secret|throttle-group)$|^(?:file|backing|encrypt)\./;
 
-export function withDrives(
+export function withCurrentDriveMedia(
   options: readonly CommandOption[],
   vm: VmDefinition,
   workingDirectory: string,
 ): readonly CommandOption[] {
-  const names = new DriveNames(vm.machine);
+  const names = new DriveNamer(vm.machine);
   const drives = new Map(vm.drives.map((drive) => [drive.name, drive]));
   const configuredDrives = options.flatMap((option) => {
     const settings = driveSettings(option);
@@ -38,7 +38,7 @@ export function withDrives(
   const added = [...drives.values()].filter(({ name, medium }) => {
     return !name.startsWith('/') && medium !== null;
   });
-  return [...configuredDrives, ...added.map(addedDrive)];
+  return [...configuredDrives, ...added.map(hotPluggedDriveOption)];
 }
 
 function holdsMedium(
@@ -50,28 +50,28 @@ function holdsMedium(
   if (medium === null) return file === null || file === '';
   // Also require an absolute path, because a relative one would name a different file on another
   // host.
-  const isOwn = file === null || [medium.file, imageFile(medium.file)].includes(file);
+  const matchesMediumFile = file === null || [medium.file, imageFile(medium.file)].includes(file);
   return (
-    isOwn &&
+    matchesMediumFile &&
     (file === null || resolveImagePath(file, workingDirectory) === file) &&
-    namesMedium(settings.texts(), medium)
+    stillOpensMedium(settings.texts(), medium)
   );
 }
 
-function addedDrive({ name, medium }: DriveDefinition): CommandOption {
+function hotPluggedDriveOption({ name, medium }: DriveDefinition): CommandOption {
   return driveOption(Settings.of(interfaceSettingsOf(name), false), medium);
 }
 
 function driveOption(settings: Settings, medium: MediumDefinition | null): CommandOption {
   if (medium === null) return { name: 'drive', value: String(settings) };
   const { file, format, isReadOnly, isDirect } = medium;
-  const isDisc = settings.get('media') === 'cdrom';
-  const knowsCache = settings.get('cache') !== null || settings.get('cache.direct') !== null;
+  const isCdrom = settings.get('media') === 'cdrom';
+  const hasCacheSetting = settings.get('cache') !== null || settings.get('cache.direct') !== null;
   const value = settings.with({
     file,
     format,
-    ...(isReadOnly && !isDisc ? { readonly: 'on' } : {}),
-    ...(isDirect && !knowsCache ? { 'cache.direct': 'on' } : {}),
+    ...(isReadOnly && !isCdrom ? { readonly: 'on' } : {}),
+    ...(isDirect && !hasCacheSetting ? { 'cache.direct': 'on' } : {}),
   });
   return { name: 'drive', value: String(value) };
 }

@@ -6,7 +6,7 @@ import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
-const DRIVER = 'vmgenid';
+const VMGENID_DRIVER = 'vmgenid';
 
 /** Adds the VM's current generation id to its `vmgenid` option. */
 export async function withGenerationId(
@@ -14,11 +14,11 @@ export async function withGenerationId(
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): Promise<readonly CommandOption[]> {
-  if (!vm.devices.some(({ type }) => type === DRIVER)) return options;
+  if (!vm.devices.some(({ type }) => type === VMGENID_DRIVER)) return options;
   const { guid } = await qmp.ask<{ readonly guid: string }>('query-vm-generation-id');
   return options.map((option) => {
     const settings = Settings.read(option.value ?? '', 'driver');
-    if (option.name !== 'device' || settings.get('driver') !== DRIVER) return option;
+    if (option.name !== 'device' || settings.get('driver') !== VMGENID_DRIVER) return option;
     return { ...option, value: String(settings.with({ guid })) };
   });
 }

@@ -13,14 +13,14 @@ import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
 import { withCurrentDisplays } from '../consoles/listening.ts';
 import { passwordWarnings } from '../consoles/passwords.ts';
-import { createdFiles } from '../host-files/created-files.ts';
+import { filesCreatedByQemu } from '../host-files/created-files.ts';
 import { permissionsOf } from '../host-files/directories.ts';
 import { pidFileOf } from '../host-files/pid-file.ts';
 import { portableArguments, requireArgumentLimits } from '../launch-arguments.ts';
-import { monitorPaths } from '../monitors.ts';
+import { monitorLinkPaths } from '../monitors.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
-import type { Network } from './networks.ts';
+import type { NetworkBackend } from './networks.ts';
 
 /**
  * The VM's configuration as sent to the destination. The caller adds the CPU, the taps and the
@@ -34,7 +34,7 @@ export interface LaunchParameters extends Readonly<Record<string, unknown>> {
 
 /** The VM's record, with its configuration files expanded into `args`. */
 export interface LaunchSource extends QemuRecord {
-  readonly networks: Promise<readonly Network[]>;
+  readonly networks: Promise<readonly NetworkBackend[]>;
 }
 
 export async function describeLaunch(
@@ -62,7 +62,12 @@ export async function describeLaunch(
   const confinement = await confinementOf(pid);
   expectConfinement(confinement, warnings);
   const pidFile = pidFileOf(pid) ?? placedPidFile;
-  const files = [...createdFiles(args), ...monitorPaths(monitors), confinement.root, pidFile];
+  const files = [
+    ...filesCreatedByQemu(args),
+    ...monitorLinkPaths(monitors),
+    confinement.root,
+    pidFile,
+  ];
   for (const warning of passwordWarnings(args)) warnings.warn(warning);
   const shared = sharedDisks.map((disk) => resolveImagePath(disk, workingDirectory));
   return {

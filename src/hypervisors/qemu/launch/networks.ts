@@ -5,7 +5,7 @@ import { descriptorLinks } from '../../vmm/find-process.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { tapOptions } from '../network/tap-options.ts';
 
-export interface Network {
+export interface NetworkBackend {
   /**
    * The backend's `id=`. Backends without one are numbered `#0`, `#1` and so on, in command-line
    * order.
@@ -19,7 +19,7 @@ export interface Network {
 }
 
 /** Parses the human monitor's text, because QMP has no query for network backends. */
-export async function readNetworks(qmp: QmpClient): Promise<readonly Network[]> {
+export async function readNetworkBackends(qmp: QmpClient): Promise<readonly NetworkBackend[]> {
   const command = { 'command-line': 'info network' };
   const text = await qmp.ask<string>('human-monitor-command', command);
   // Each queue of a backend has a line of its own.
@@ -41,28 +41,30 @@ export async function readNetworks(qmp: QmpClient): Promise<readonly Network[]> 
   });
 }
 
-function creationIndexOf({ id }: Network): number {
+function creationIndexOf({ id }: NetworkBackend): number {
   return Number(id.replace(/\D/g, ''));
 }
 
 /** The tap backends in the order of their creation: those of the command line first. */
-export function tapsInOrder(
-  networks: readonly Network[],
+export function tapsInCreationOrder(
+  networks: readonly NetworkBackend[],
   args: readonly string[],
-): readonly Network[] {
+): readonly NetworkBackend[] {
   const configuredIds = tapOptions(readCommandLine(args)).map(({ id }) => id);
-  const turn = ({ id }: Network): number =>
+  const creationRankOf = ({ id }: NetworkBackend): number =>
     configuredIds.includes(id) ? configuredIds.indexOf(id) : configuredIds.length;
-  return networks.filter(({ type }) => type === 'tap').sort((a, b) => turn(a) - turn(b));
+  return networks
+    .filter(({ type }) => type === 'tap')
+    .sort((a, b) => creationRankOf(a) - creationRankOf(b));
 }
 
 /**
  * The `-netdev` of a hot-plugged NIC. Throws `ERR_DWCP_UNSUPPORTED` unless the type is `tap` or
  * `user`.
  */
-export function networkOption(
+export function hotPluggedNetdevOption(
   id: string,
-  networks: readonly Network[],
+  networks: readonly NetworkBackend[],
   pid: number,
 ): CommandOption {
   const network = networks.find((each) => each.id === id);

@@ -8,26 +8,28 @@ import type { QmpClient } from '../../vmm/qmp.ts';
  * The memory backend properties that are copied to the destination. `host-nodes` and `policy` are
  * omitted, because NUMA placement is specific to a host.
  */
-const SETTINGS = [
+const COPIED_BACKEND_PROPERTIES = [
   ...['size', 'share', 'merge', 'dump', 'prealloc', 'reserve'],
   ...['mem-path', 'align', 'discard-data', 'hugetlb', 'hugetlbsize', 'seal'],
   // Affects the RAM block's name, which must match on both QEMUs.
   'x-use-canonical-path-for-ramblock-id',
 ];
 
-export async function backendOption(
+export async function memoryBackendOption(
   qmp: QmpClient,
   id: string,
   type: string,
 ): Promise<CommandOption> {
   const path = `/objects/${id}`;
   // Each backend type has only some of these properties.
-  const propertyQueries = SETTINGS.map((property) =>
+  const propertyQueries = COPIED_BACKEND_PROPERTIES.map((property) =>
     qmp.ask('qom-get', { path, property }).catch(nullIfRefused),
   );
   const values = await Promise.all(propertyQueries);
-  const known = SETTINGS.map((name, index) => [name, optionValueOf(values[index])] as const);
-  const settings = Object.fromEntries(known.filter(([, value]) => value !== null));
+  const propertyEntries = COPIED_BACKEND_PROPERTIES.map(
+    (name, index) => [name, optionValueOf(values[index])] as const,
+  );
+  const settings = Object.fromEntries(propertyEntries.filter(([, value]) => value !== null));
   // QEMU accepts `hugetlbsize` only with `hugetlb=on`.
   if (settings['hugetlb'] !== 'on') delete settings['hugetlbsize'];
   const value = Settings.of({ 'qom-type': type, id, ...settings }, false);

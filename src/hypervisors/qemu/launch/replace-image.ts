@@ -21,7 +21,7 @@ export function findBackingFiles(options: readonly CommandOption[]): readonly st
   const nodes = configuredNodes(options);
   return options
     .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
-    .flatMap((settings) => [settings, ...settings.texts().flatMap(jsonName)])
+    .flatMap((settings) => [settings, ...settings.texts().flatMap(parseJsonFilename)])
     .flatMap((settings) =>
       settings
         .flat()
@@ -32,11 +32,15 @@ export function findBackingFiles(options: readonly CommandOption[]): readonly st
     .flatMap((text) => nodes.get(text)?.texts() ?? text);
 }
 
-function jsonName(text: string): readonly Settings[] {
+function parseJsonFilename(text: string): readonly Settings[] {
   return text.startsWith('json:') ? [Settings.read(text.slice(5), 'driver')] : [];
 }
 
-export function withImage(args: readonly string[], oldFile: string, image: Image): string[] {
+export function withReplacedImage(
+  args: readonly string[],
+  oldFile: string,
+  image: Image,
+): string[] {
   const options = readCommandLine(args).map((option) =>
     replaceImageInDrive(option, oldFile, image),
   );
@@ -72,23 +76,25 @@ function replaceImageInNodes(
   const chains = [...nodes.keys()]
     .map((name) => [...reachableNodes(name, nodes)])
     .filter((chain) => chain.some((name) => nodes.get(name)?.texts().includes(oldFile)));
-  const longest = chains.sort((a, b) => b.length - a.length)[0] ?? [];
-  const [top] = longest;
-  if (top === undefined) return options;
-  const cache = { direct: longest.some((name) => nodes.get(name)?.flat().isOn('cache.direct')) };
+  const longestChain = chains.sort((a, b) => b.length - a.length)[0] ?? [];
+  const [topNodeName] = longestChain;
+  if (topNodeName === undefined) return options;
+  const cache = {
+    direct: longestChain.some((name) => nodes.get(name)?.flat().isOn('cache.direct')),
+  };
   const driver = /^\/dev\/(?!shm\/)/.test(file) ? 'host_device' : 'file';
   const protocol = { driver, filename: file, cache };
   // A raw image may be attached without a format node, and then QEMU reports its protocol as its format.
   const node =
     format === driver
-      ? { ...protocol, 'node-name': top }
-      : { driver: format, 'node-name': top, cache, file: protocol };
+      ? { ...protocol, 'node-name': topNodeName }
+      : { driver: format, 'node-name': topNodeName, cache, file: protocol };
   // Keep the nodes of the old chain that another disk still uses, such as a common backing image.
-  const others = [...nodes.keys()].filter((name) => !longest.includes(name));
-  const needed = new Set(others.flatMap((name) => [...reachableNodes(name, nodes)]));
+  const others = [...nodes.keys()].filter((name) => !longestChain.includes(name));
+  const stillUsedNodes = new Set(others.flatMap((name) => [...reachableNodes(name, nodes)]));
   return options.flatMap((option) => {
     const name = nodeSettings(option)?.get('node-name') ?? '';
-    if (name === top) return { name: 'blockdev', value: JSON.stringify(node) };
-    return longest.includes(name) && !needed.has(name) ? [] : option;
+    if (name === topNodeName) return { name: 'blockdev', value: JSON.stringify(node) };
+    return longestChain.includes(name) && !stillUsedNodes.has(name) ? [] : option;
   });
 }

@@ -9,7 +9,13 @@ import {
   Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import { isBackend, memdevs, partOf, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
+import {
+  isMemoryBackend,
+  type RamPart,
+  ramBackendIds,
+  ramPartOf,
+  ramParts,
+} from '../../vmm/ram-arguments.ts';
 
 /** The settings that only a backend in a named file has. */
 const FILE_BACKEND_KEYS = /^(?:mem-path|align|offset|discard-data|pmem|readonly|rom)$/;
@@ -21,15 +27,15 @@ const CANONICAL_PATH_PROPERTY = 'x-use-canonical-path-for-ramblock-id';
  */
 export function withSharedRam(args: readonly string[], pid: number | null): readonly string[] {
   const options = readCommandLine(args);
-  const { machine, modules } = memdevs(options);
+  const { machine, modules } = ramBackendIds(options);
   const ram = new Set([...machine, ...modules]);
   const shared = options.map((option) =>
-    isBackend(option) ? withSharedBackend(option, ram, pid) : option,
+    isMemoryBackend(option) ? withSharedBackend(option, ram, pid) : option,
   );
   if (machine.length > 0) return writeCommandLine(shared);
   const [main] = ramParts(args, pid);
-  const types = options.filter(({ name }) => name === 'machine' || name === 'M');
-  const typeNames = types.flatMap(
+  const machineOptions = options.filter(({ name }) => name === 'machine' || name === 'M');
+  const typeNames = machineOptions.flatMap(
     ({ value }) => Settings.read(value ?? '', 'type').get('type') ?? [],
   );
   const type = typeNames.at(-1) ?? 'pc';
@@ -40,7 +46,7 @@ export function withSharedRam(args: readonly string[], pid: number | null): read
     );
   }
   const backend = {
-    ...memfd(main, false),
+    ...memfdBackendSettings(main, false),
     id: 'pc.ram',
     size: main.sizeBytes,
     [CANONICAL_PATH_PROPERTY]: 'off',
@@ -54,28 +60,31 @@ export function withSharedRam(args: readonly string[], pid: number | null): read
 
 function withSharedBackend(
   option: CommandOption,
-  ram: ReadonlySet<string>,
+  ramBackendIds: ReadonlySet<string>,
   pid: number | null,
 ): CommandOption {
   const settings = Settings.read(option.value ?? '', 'qom-type');
   const id = settings.get('id') ?? '';
-  const part = partOf(settings, pid);
-  if (!ram.has(id) || part === null) {
+  const part = ramPartOf(settings, pid);
+  if (!ramBackendIds.has(id) || part === null) {
     throw sharedRamUnavailableError(`its memory backend "${id}" is not plain guest RAM`);
   }
   const type = settings.get('qom-type');
   if (type === 'memory-backend-file' && settings.isOn('share')) return option;
   const isJson = option.value?.startsWith('{') === true;
   // Before machine type 4.0, the name of the RAM block depends on the backend's type.
-  const keepsName = type === 'memory-backend-ram' && !settings.isOn(CANONICAL_PATH_PROPERTY);
-  const name = keepsName ? { [CANONICAL_PATH_PROPERTY]: isJson ? false : 'off' } : {};
+  const mustPinBlockName = type === 'memory-backend-ram' && !settings.isOn(CANONICAL_PATH_PROPERTY);
+  const name = mustPinBlockName ? { [CANONICAL_PATH_PROPERTY]: isJson ? false : 'off' } : {};
   const value = settings
     .without((key) => FILE_BACKEND_KEYS.test(key))
-    .with({ ...memfd(part, isJson), ...name });
+    .with({ ...memfdBackendSettings(part, isJson), ...name });
   return { ...option, value: String(value) };
 }
 
-function memfd({ hugePageBytes }: RamPart, isJson: boolean): Readonly<Record<string, unknown>> {
+function memfdBackendSettings(
+  { hugePageBytes }: RamPart,
+  isJson: boolean,
+): Readonly<Record<string, unknown>> {
   const on = isJson ? true : 'on';
   const huge = hugePageBytes === 0 ? {} : { hugetlb: on, hugetlbsize: hugePageBytes };
   return { 'qom-type': 'memory-backend-memfd', share: on, ...huge };

@@ -23,7 +23,7 @@ export interface Attachment {
   readonly alias: string | null;
   readonly bridge: BridgePort | null;
   readonly macvtap: Macvtap | null;
-  readonly extras: readonly Extra[];
+  readonly extras: readonly UnsupportedTapState[];
 }
 
 export interface BridgePort {
@@ -34,14 +34,14 @@ export interface BridgePort {
   readonly mtu: number | null;
   /** The VLAN protocol that the bridge filters by, `off`, or null if either will do. */
   readonly filtering: string | null;
-  /** Keyed by `PORT_FLAGS` and `PORT_NUMBERS`. */
+  /** Keyed by `BRIDGE_PORT_FLAGS` and `NUMERIC_PORT_SETTINGS`. */
   readonly settings: Readonly<Record<string, boolean | number>>;
   readonly vlans: readonly VlanRange[] | null;
-  readonly staticEntries: readonly StaticEntry[];
+  readonly staticEntries: readonly StaticFdbEntry[];
 }
 
 /** An entry of the bridge's forwarding database. A locked port passes no frame without one. */
-export interface StaticEntry {
+export interface StaticFdbEntry {
   readonly mac: string;
   readonly vlan: number | null;
   readonly isSticky: boolean;
@@ -53,7 +53,7 @@ export interface Macvtap {
 }
 
 /** State on a tap that dwcp sees and cannot recreate, such as a route or an Open vSwitch port. */
-export interface Extra {
+export interface UnsupportedTapState {
   readonly kind: string;
   readonly value: string;
 }
@@ -62,12 +62,12 @@ export type LinkFlag = 'PROMISC' | 'ALLMULTI' | 'NOARP';
 export const LINK_FLAGS: readonly LinkFlag[] = ['PROMISC', 'ALLMULTI', 'NOARP'];
 
 /** The settings of a bridge port, as `ip -j -d link` names them. */
-export const PORT_FLAGS: readonly string[] = [
+export const BRIDGE_PORT_FLAGS: readonly string[] = [
   ...['isolated', 'locked', 'mab', 'learning', 'hairpin', 'guard', 'root_block', 'fastleave'],
   ...['flood', 'mcast_flood', 'bcast_flood', 'mcast_to_unicast', 'proxy_arp', 'proxy_arp_wifi'],
   ...['neigh_suppress', 'neigh_vlan_suppress'],
 ];
-export const PORT_NUMBERS: readonly string[] = [
+export const NUMERIC_PORT_SETTINGS: readonly string[] = [
   ...['priority', 'cost', 'multicast_router', 'group_fwd_mask'],
 ];
 
@@ -75,45 +75,45 @@ export const PORT_NUMBERS: readonly string[] = [
 export const MACVTAP_MODES: readonly string[] = ['bridge', 'vepa', 'private'];
 
 /** An interface whose alias begins with this needs the hook, which is told the rest. */
-export const HOOK_ALIAS = 'dwcp-hook:';
+export const HOOK_ALIAS_PREFIX = 'dwcp-hook:';
 
 /** The names of the macvtaps that dwcp creates. */
-export const OWN_MACVTAP: RegExp = /^dwcp[0-9a-f]{8}$/;
+export const DWCP_MACVTAP_NAME_PATTERN: RegExp = /^dwcp[0-9a-f]{8}$/;
 
 const TAPS_MAX = 256;
 export const QUEUES_MAX = 256;
 export const EXTRAS_MAX = 64;
-export const TEXT_MAX = 255;
-export const INTERFACE_NAME: RegExp = /^\w[\w.@+-]{0,14}$/;
+export const TEXT_LENGTH_MAX = 255;
+export const INTERFACE_NAME_PATTERN: RegExp = /^\w[\w.@+-]{0,14}$/;
 
 /** A tap that is down and connected to nothing. */
-export function bareAttachment(id: string): Attachment {
+export function unconnectedAttachment(id: string): Attachment {
   const unset = { name: null, queues: null, mtu: null, address: null, txQueueLength: null };
   const unconnected = { isPersistent: false, isUp: false, bridge: null, macvtap: null };
   return { id, ...unset, ...unconnected, flags: [], alias: null, extras: [] };
 }
 
 /** A port with the defaults of the bridge that it joins. */
-export function barePort(name: string): BridgePort {
+export function defaultBridgePort(name: string): BridgePort {
   const unset = { mtu: null, filtering: null, vlans: null };
   return { name, isUp: false, ...unset, settings: {}, staticEntries: [] };
 }
 
-const name = z.string().regex(INTERFACE_NAME);
+const interfaceNameSchema = z.string().regex(INTERFACE_NAME_PATTERN);
 const text = z
   .string()
-  .max(TEXT_MAX)
+  .max(TEXT_LENGTH_MAX)
   .regex(/^\P{Cc}*$/u);
-const mac = z.string().regex(/^[0-9a-f]{2}(?::[0-9a-f]{2}){5}$/);
-const mtu = z.int().min(68).max(65_535).nullable();
-const vlan = z.int().min(1).max(4094);
+const macSchema = z.string().regex(/^[0-9a-f]{2}(?::[0-9a-f]{2}){5}$/);
+const mtuSchema = z.int().min(68).max(65_535).nullable();
+const vlanIdSchema = z.int().min(1).max(4094);
 const isPortSetting = ([key, value]: readonly [string, boolean | number]): boolean =>
-  (typeof value === 'boolean' ? PORT_FLAGS : PORT_NUMBERS).includes(key);
+  (typeof value === 'boolean' ? BRIDGE_PORT_FLAGS : NUMERIC_PORT_SETTINGS).includes(key);
 
 const portSchema: z.ZodType<BridgePort> = z.object({
-  name,
+  name: interfaceNameSchema,
   isUp: z.boolean(),
-  mtu,
+  mtu: mtuSchema,
   filtering: text.nullable(),
   settings: z
     .record(z.string(), z.union([z.boolean(), z.int().min(0)]))
@@ -121,44 +121,55 @@ const portSchema: z.ZodType<BridgePort> = z.object({
   vlans: z
     .array(
       z
-        .object({ first: vlan, last: vlan, isPvid: z.boolean(), isUntagged: z.boolean() })
+        .object({
+          first: vlanIdSchema,
+          last: vlanIdSchema,
+          isPvid: z.boolean(),
+          isUntagged: z.boolean(),
+        })
         .refine(({ first, last }) => first <= last),
     )
     .max(4094)
     .nullable(),
-  staticEntries: z.array(z.object({ mac, vlan: vlan.nullable(), isSticky: z.boolean() })).max(8192),
+  staticEntries: z
+    .array(z.object({ mac: macSchema, vlan: vlanIdSchema.nullable(), isSticky: z.boolean() }))
+    .max(8192),
 });
 
 export const attachmentSchema: z.ZodType<Attachment> = z.object({
   id: text,
-  name: name.nullable(),
+  name: interfaceNameSchema.nullable(),
   isPersistent: z.boolean(),
   queues: z.int().min(1).max(QUEUES_MAX).nullable(),
   isUp: z.boolean(),
-  mtu,
-  address: mac.nullable(),
+  mtu: mtuSchema,
+  address: macSchema.nullable(),
   txQueueLength: z.int().min(0).max(1_000_000).nullable(),
   flags: z.array(z.enum(LINK_FLAGS)).max(LINK_FLAGS.length),
   alias: text.nullable(),
   bridge: portSchema.nullable(),
-  macvtap: z.object({ parent: name, mode: z.enum(MACVTAP_MODES) }).nullable(),
+  macvtap: z.object({ parent: interfaceNameSchema, mode: z.enum(MACVTAP_MODES) }).nullable(),
   extras: z.array(z.object({ kind: text, value: text })).max(EXTRAS_MAX),
 });
 
 /** All that releases up to 35eca741 send and understand of a tap. */
-export interface TapLink {
+export interface LegacyTapDescription {
   readonly id: string;
   readonly isUp: boolean;
   readonly bridge: string | null;
 }
 
-const linkSchema = z
-  .object({ id: text, isUp: z.boolean(), bridge: name.nullable() })
+const legacyTapSchema = z
+  .object({ id: text, isUp: z.boolean(), bridge: interfaceNameSchema.nullable() })
   .transform(({ id, isUp, bridge }): Attachment => {
-    return { ...bareAttachment(id), isUp, bridge: bridge === null ? null : barePort(bridge) };
+    return {
+      ...unconnectedAttachment(id),
+      isUp,
+      bridge: bridge === null ? null : defaultBridgePort(bridge),
+    };
   });
 
-export function tapLinkOf({ id, isUp, bridge }: Attachment): TapLink {
+export function legacyTapDescriptionOf({ id, isUp, bridge }: Attachment): LegacyTapDescription {
   return { id, isUp, bridge: bridge?.name ?? null };
 }
 
@@ -168,7 +179,8 @@ export function parseAttachments(
 ): readonly Attachment[] | null {
   const { attachments, taps } = launch;
   if (attachments === undefined && taps === undefined) return null;
-  const schema: z.ZodType<Attachment> = attachments === undefined ? linkSchema : attachmentSchema;
+  const schema: z.ZodType<Attachment> =
+    attachments === undefined ? legacyTapSchema : attachmentSchema;
   const checked = z
     .array(schema)
     .max(TAPS_MAX)
@@ -181,6 +193,6 @@ export function parseAttachments(
   });
 }
 
-export function extraText({ kind, value }: Extra): string {
+export function formatTapExtra({ kind, value }: UnsupportedTapState): string {
   return `${kind} ${value}`;
 }

@@ -3,20 +3,22 @@ import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { DwcpError } from '../../../util/errors.ts';
 import { Settings } from '../../vmm/command-line.ts';
-import { linkOf, textOf } from '../../vmm/find-process.ts';
+import { linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { type Attachment, parseAttachments } from './attachment.ts';
 import { readAttachments } from './read-attachments.ts';
 
 type Launch = Readonly<Record<string, unknown>>;
 
 /** Compares everything. It runs programs, so it suits a held migration's cutover, before the VM is paused. */
-export async function checkTaps(vm: string, launch: Launch, pid: number): Promise<void> {
+export async function checkTapsUnchanged(vm: string, launch: Launch, pid: number): Promise<void> {
   const described = namedAttachments(launch);
   const backends = described.map(({ id, name, queues }) => {
     return { id, settings: Settings.of({ ifname: name }), queues: queues ?? 1 };
   });
-  const now = await readAttachments(backends, pid);
-  const changed = described.find((each, index) => !isDeepStrictEqual(each, now[index]));
+  const currentAttachments = await readAttachments(backends, pid);
+  const changed = described.find(
+    (each, index) => !isDeepStrictEqual(each, currentAttachments[index]),
+  );
   if (changed !== undefined) throw tapChangedError(vm, changed);
 }
 
@@ -25,12 +27,12 @@ export function checkTapsInSysfs(vm: string, launch: Launch): void {
   for (const attachment of namedAttachments(launch)) {
     const { name, address, mtu, bridge } = attachment;
     const directory = `/sys/class/net/${name}`;
-    const read = (file: string): string => textOf(`${directory}/${file}`).trim();
+    const read = (file: string): string => readTextOrEmpty(`${directory}/${file}`).trim();
     // This sysfs may show another network namespace than the agent's.
     if (read('address') !== address) continue;
     const isSame =
       read('mtu') === String(mtu) &&
-      basename(linkOf(`${directory}/brport/bridge`)) === (bridge?.name ?? '') &&
+      basename(linkTargetOf(`${directory}/brport/bridge`)) === (bridge?.name ?? '') &&
       (read('brport/isolated') === '1') === (bridge?.settings['isolated'] === true);
     if (!isSame) throw tapChangedError(vm, attachment);
   }

@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import {
   type Command,
-  detailOf,
   iproute,
   type Link,
+  linkInfoDataOf,
   type PortVlans,
-  query,
+  queryIprouteJson,
   type VlanRange,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
@@ -21,24 +21,24 @@ const FLAG_ARGS: Readonly<Record<LinkFlag, readonly string[]>> = {
 };
 
 /** The interface comes up last, so that no frame passes before its isolation and VLANs hold. */
-export async function configure(name: string, wanted: Attachment): Promise<void> {
+export async function configureInterface(name: string, wanted: Attachment): Promise<void> {
   const { bridge, macvtap } = wanted;
   const link = await readLink(name);
   const wasUp = link.flags.includes('UP');
   // MTU and address come before the bridge, which would otherwise adopt the tap's defaults.
-  await set(name, linkArgs(wanted, link));
+  await ipLinkSet(name, linkChangeArgs(wanted, link));
   if (bridge !== null) {
-    if (link.master !== bridge.name) await set(name, ['master', bridge.name]);
+    if (link.master !== bridge.name) await ipLinkSet(name, ['master', bridge.name]);
     await configurePort(name, wanted.id, bridge);
   }
-  if (macvtap !== null && detailOf(link, 'mode') !== macvtap.mode) {
-    await set(name, ['type', 'macvtap', 'mode', macvtap.mode]);
+  if (macvtap !== null && linkInfoDataOf(link, 'mode') !== macvtap.mode) {
+    await ipLinkSet(name, ['type', 'macvtap', 'mode', macvtap.mode]);
   }
   if (!wanted.isUp || wasUp) return;
   if (macvtap !== null) disableHostIpv6(name);
-  await set(name, ['up']);
+  await ipLinkSet(name, ['up']);
   // A macvtap stays down until `arrivalCommands`. This only proved that it can.
-  if (macvtap !== null) await set(name, ['down']);
+  if (macvtap !== null) await ipLinkSet(name, ['down']);
 }
 
 /**
@@ -51,36 +51,43 @@ export function arrivalCommands(name: string, wanted: Attachment): readonly Comm
     ...(vlan === null ? [] : ['vlan', String(vlan)]),
     ...(isSticky ? ['sticky'] : []),
   ]);
-  const up =
+  const linkUpCommands =
     wanted.macvtap !== null && wanted.isUp ? [['ip', 'link', 'set', 'dev', name, 'up']] : [];
-  return [...entries, ...up].map((argv) => ({ argv }));
+  return [...entries, ...linkUpCommands].map((argv) => ({ argv }));
 }
 
-function linkArgs(wanted: Attachment, link: Link): readonly string[] {
-  const change = (key: string, value: string | number | null, now: unknown): readonly string[] =>
-    value === null || value === now ? [] : [key, String(value)];
+function linkChangeArgs(wanted: Attachment, link: Link): readonly string[] {
+  const argsIfChanged = (
+    key: string,
+    value: string | number | null,
+    current: unknown,
+  ): readonly string[] => (value === null || value === current ? [] : [key, String(value)]);
   return [
-    ...change('mtu', wanted.mtu, link.mtu),
-    ...change('address', wanted.address, link.address),
-    ...change('txqueuelen', wanted.txQueueLength, link.txqlen),
-    ...change('alias', wanted.alias, link.ifalias),
+    ...argsIfChanged('mtu', wanted.mtu, link.mtu),
+    ...argsIfChanged('address', wanted.address, link.address),
+    ...argsIfChanged('txqueuelen', wanted.txQueueLength, link.txqlen),
+    ...argsIfChanged('alias', wanted.alias, link.ifalias),
     ...wanted.flags.flatMap((flag) => (link.flags.includes(flag) ? [] : FLAG_ARGS[flag])),
   ];
 }
 
 async function configurePort(name: string, id: string, port: BridgePort): Promise<void> {
-  const differing = async (): Promise<readonly (readonly [string, boolean | number])[]> => {
-    const now = portSettingsOf(await readLink(name));
+  const readDifferingSettings = async (): Promise<
+    readonly (readonly [string, boolean | number])[]
+  > => {
+    const current = portSettingsOf(await readLink(name));
     // A setting that this host does not know is off.
-    return Object.entries(port.settings).filter(([key, value]) => (now[key] ?? false) !== value);
+    return Object.entries(port.settings).filter(
+      ([key, value]) => (current[key] ?? false) !== value,
+    );
   };
-  const changes = await differing();
+  const changes = await readDifferingSettings();
   if (changes.length > 0) {
-    await set(name, ['type', 'bridge_slave', ...changes.flatMap(portArgs)]);
+    await ipLinkSet(name, ['type', 'bridge_slave', ...changes.flatMap(portArgs)]);
     // A kernel ignores the settings that it does not know.
-    const [lost] = await differing();
-    if (lost !== undefined) {
-      const problem = `needs the port setting "${portArgs(lost).join(' ')}", which the destination's kernel ignores`;
+    const [ignoredSetting] = await readDifferingSettings();
+    if (ignoredSetting !== undefined) {
+      const problem = `needs the port setting "${portArgs(ignoredSetting).join(' ')}", which the destination's kernel ignores`;
       throw incompatibleNetworkError(
         id,
         problem,
@@ -89,11 +96,11 @@ async function configurePort(name: string, id: string, port: BridgePort): Promis
     }
   }
   if (port.vlans === null) return;
-  const now = vlansOf(
-    await query<PortVlans>('bridge', '-compressvlans', 'vlan', 'show', 'dev', name),
+  const current = vlansOf(
+    await queryIprouteJson<PortVlans>('bridge', '-compressvlans', 'vlan', 'show', 'dev', name),
     name,
   );
-  for (const args of vlanChanges(now, port.vlans)) {
+  for (const args of vlanChangeArgs(current, port.vlans)) {
     await iproute('bridge', 'vlan', ...args, 'dev', name);
   }
 }
@@ -104,8 +111,8 @@ function portArgs([key, value]: readonly [string, boolean | number]): readonly s
 }
 
 /** The arguments of `bridge vlan`. A new port is in the bridge's default VLAN, which must go. */
-export function vlanChanges(
-  now: readonly VlanRange[],
+export function vlanChangeArgs(
+  current: readonly VlanRange[],
   wanted: readonly VlanRange[],
 ): readonly (readonly string[])[] {
   const vid = ({ first, last }: VlanRange): readonly string[] => [
@@ -113,7 +120,7 @@ export function vlanChanges(
     first === last ? String(first) : `${first}-${last}`,
   ];
   return [
-    ...now.map((range) => ['del', ...vid(range)]),
+    ...current.map((range) => ['del', ...vid(range)]),
     ...wanted.map((range) => [
       ...['add', ...vid(range)],
       ...(range.isPvid ? ['pvid'] : []),
@@ -131,11 +138,11 @@ function disableHostIpv6(name: string): void {
   }
 }
 
-async function set(name: string, args: readonly string[]): Promise<void> {
+async function ipLinkSet(name: string, args: readonly string[]): Promise<void> {
   if (args.length > 0) await iproute('ip', 'link', 'set', 'dev', name, ...args);
 }
 
 async function readLink(name: string): Promise<Link> {
-  const [link] = await query<Link>('ip', '-d', 'link', 'show', 'dev', name);
+  const [link] = await queryIprouteJson<Link>('ip', '-d', 'link', 'show', 'dev', name);
   return link as Link; // `ip` fails for an interface that does not exist.
 }

@@ -14,11 +14,11 @@ import type { VlanRange } from '../../vmm/host/iproute.ts';
 import {
   type Attachment,
   attachmentSchema,
+  BRIDGE_PORT_FLAGS,
   type BridgePort,
-  bareAttachment,
-  barePort,
-  HOOK_ALIAS,
-  PORT_FLAGS,
+  defaultBridgePort,
+  HOOK_ALIAS_PREFIX,
+  unconnectedAttachment,
 } from './attachment.ts';
 import { plainTaps, rewriteTaps, type TapOption, tapOptions } from './tap-options.ts';
 
@@ -28,18 +28,18 @@ export interface DefinedTaps {
   readonly attachments: readonly Attachment[];
 }
 
-const PORT_KEYS = ['vlan', 'trunk', ...PORT_FLAGS];
-const OWN_KEYS = ['mtu', 'macvtap', 'mode', 'hook', ...PORT_KEYS];
+const PORT_KEYS = ['vlan', 'trunk', ...BRIDGE_PORT_FLAGS];
+const DWCP_ONLY_KEYS = ['mtu', 'macvtap', 'mode', 'hook', ...PORT_KEYS];
 /** The bridge of `-netdev bridge` without `br=`, as in QEMU. */
 const DEFAULT_BRIDGE = 'br0';
 
 /** Throws `ERR_DWCP_USAGE` for a backend that could not be connected on any host. */
-export function definedTaps(args: readonly string[]): DefinedTaps {
+export function parseDefinedTaps(args: readonly string[]): DefinedTaps {
   const options = readCommandLine(args);
   const attachments = tapOptions(options).map((tap) => attachmentOf(tap, options));
   if (attachments.length === 0) return { args, attachments };
   const qemuOptions = rewriteTaps(options, ({ settings }) =>
-    settings.without((key) => OWN_KEYS.includes(key)),
+    settings.without((key) => DWCP_ONLY_KEYS.includes(key)),
   );
   return { args: writeCommandLine(plainTaps(qemuOptions)), attachments };
 }
@@ -47,54 +47,62 @@ export function definedTaps(args: readonly string[]): DefinedTaps {
 function attachmentOf(tap: TapOption, options: readonly CommandOption[]): Attachment {
   const { id } = tap;
   const settings = tap.settings.flat();
-  const [parent, label, mtu] = [settings.get('macvtap'), settings.get('hook'), settings.get('mtu')];
+  const [parent, hookLabel, mtu] = [
+    settings.get('macvtap'),
+    settings.get('hook'),
+    settings.get('mtu'),
+  ];
   const bridge = settings.get('br') ?? (settings.get('type') === 'bridge' ? DEFAULT_BRIDGE : null);
-  const isConnected = (bridge ?? parent ?? label) !== null;
-  const address = parent === null ? null : macOf(tap, options);
-  if (has(settings, 'fd') || has(settings, 'fds')) throw invalid(tap, 'names a descriptor');
+  const isConnected = (bridge ?? parent ?? hookLabel) !== null;
+  const address = parent === null ? null : nicMacOf(tap, options);
+  if (hasSetting(settings, 'fd') || hasSetting(settings, 'fds'))
+    throw invalidTapError(tap, 'names a descriptor');
   if (!isConnected && !['no', ''].includes(settings.get('script') ?? 'default')) {
-    throw invalid(tap, "would run QEMU's default script, which a defined VM may not");
+    throw invalidTapError(tap, "would run QEMU's default script, which a defined VM may not");
   }
-  if (bridge !== null && parent !== null) throw invalid(tap, 'names a bridge and a macvtap');
+  if (bridge !== null && parent !== null)
+    throw invalidTapError(tap, 'names a bridge and a macvtap');
   if (parent !== null && address === null)
-    throw invalid(tap, 'is a macvtap, so its NIC needs mac=');
-  if (parent === null && has(settings, 'mode')) throw invalid(tap, 'has mode= without macvtap=');
+    throw invalidTapError(tap, 'is a macvtap, so its NIC needs mac=');
+  if (parent === null && hasSetting(settings, 'mode'))
+    throw invalidTapError(tap, 'has mode= without macvtap=');
   const unexpectedPortKey =
-    bridge === null ? PORT_KEYS.find((key) => has(settings, key)) : undefined;
-  if (unexpectedPortKey !== undefined) throw invalid(tap, `has ${unexpectedPortKey}= without br=`);
+    bridge === null ? PORT_KEYS.find((key) => hasSetting(settings, key)) : undefined;
+  if (unexpectedPortKey !== undefined)
+    throw invalidTapError(tap, `has ${unexpectedPortKey}= without br=`);
   const checked = attachmentSchema.safeParse({
-    ...bareAttachment(id),
+    ...unconnectedAttachment(id),
     isUp: isConnected,
     mtu: mtu === null ? null : Number(mtu),
     address,
-    alias: label === null ? null : `${HOOK_ALIAS}${label}`,
-    bridge: bridge === null ? null : portOf(tap, bridge),
+    alias: hookLabel === null ? null : `${HOOK_ALIAS_PREFIX}${hookLabel}`,
+    bridge: bridge === null ? null : bridgePortOf(tap, bridge),
     macvtap: parent === null ? null : { parent, mode: settings.get('mode') ?? 'bridge' },
-    extras: label === null ? [] : [{ kind: 'label', value: label }],
+    extras: hookLabel === null ? [] : [{ kind: 'label', value: hookLabel }],
   });
   if (checked.success) return checked.data;
   const path = checked.error.issues[0]?.path.slice(0, 2).join(' ');
-  throw invalid(tap, `has an invalid value for its ${path}`);
+  throw invalidTapError(tap, `has an invalid value for its ${path}`);
 }
 
-function portOf(tap: TapOption, bridge: string): BridgePort {
+function bridgePortOf(tap: TapOption, bridge: string): BridgePort {
   const settings = tap.settings.flat();
-  const flags = PORT_FLAGS.filter((key) => has(settings, key)).map((key) => {
+  const flags = BRIDGE_PORT_FLAGS.filter((key) => hasSetting(settings, key)).map((key) => {
     if (settings.isOn(key)) return [key, true] as const;
     if (/^(?:off|no|n|false)$/.test(settings.get(key) ?? '')) return [key, false] as const;
-    throw invalid(tap, `needs on or off for ${key}=`);
+    throw invalidTapError(tap, `needs on or off for ${key}=`);
   });
-  const access = has(settings, 'vlan') ? [Number(settings.get('vlan'))] : [];
-  const trunk = has(settings, 'trunk') ? (settings.get('trunk') ?? '').split(':') : [];
+  const accessVlans = hasSetting(settings, 'vlan') ? [Number(settings.get('vlan'))] : [];
+  const trunk = hasSetting(settings, 'trunk') ? (settings.get('trunk') ?? '').split(':') : [];
   const vlans: readonly VlanRange[] = [
     ...trunk.map((range) => {
       const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(range) ?? [];
       return { first: Number(first), last: Number(last), isPvid: false, isUntagged: false };
     }),
-    ...access.map((vlan) => ({ first: vlan, last: vlan, isPvid: true, isUntagged: true })),
+    ...accessVlans.map((vlan) => ({ first: vlan, last: vlan, isPvid: true, isUntagged: true })),
   ];
   return {
-    ...barePort(bridge),
+    ...defaultBridgePort(bridge),
     isUp: true,
     settings: Object.fromEntries(flags),
     ...(vlans.length > 0 ? { vlans } : {}),
@@ -102,7 +110,7 @@ function portOf(tap: TapOption, bridge: string): BridgePort {
 }
 
 /** The MAC address of the NIC that uses this backend, if the command line gives one. */
-function macOf({ id, settings }: TapOption, options: readonly CommandOption[]): string | null {
+function nicMacOf({ id, settings }: TapOption, options: readonly CommandOption[]): string | null {
   const nic = options
     .filter(({ name }) => name === 'device')
     .map(({ value }) => Settings.read(value ?? '', 'driver'))
@@ -110,11 +118,11 @@ function macOf({ id, settings }: TapOption, options: readonly CommandOption[]): 
   return (nic ?? settings).get('mac')?.toLowerCase().replaceAll('-', ':') ?? null;
 }
 
-function has(settings: Settings, key: string): boolean {
+function hasSetting(settings: Settings, key: string): boolean {
   return settings.get(key) !== null || settings.isOn(key);
 }
 
-function invalid({ option }: TapOption, problem: string): DwcpError {
+function invalidTapError({ option }: TapOption, problem: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `"-${option.name} ${option.value}" ${problem}`, {
     hint: 'Write -netdev bridge,id=ID,br=BRIDGE or -netdev tap,id=ID,macvtap=INTERFACE. For a tap that you connect yourself, add script=no. See docs/how-to/networks.md.',
   });

@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { closeSync, openSync, rmSync } from 'node:fs';
 import { sockets } from '../../../native/sockets.ts';
-import { type Link, query, run } from '../../vmm/host/iproute.ts';
-import { deviceAt, deviceOfMacvtap } from './open-interfaces.ts';
+import { type Link, queryIprouteJson, runProgram } from '../../vmm/host/iproute.ts';
+import { charDeviceNumberAt, macvtapDeviceNumber } from './open-interfaces.ts';
 
 export interface TapRequest {
   /** The kernel replaces `%d` with a free number. */
@@ -19,8 +19,8 @@ export interface OpenInterface {
 }
 
 /** The descriptors that this process holds until QEMU has its own. Methods throw plain errors. */
-export class Devices {
-  readonly #open: number[] = [];
+export class TapDeviceOpener {
+  readonly #openFds: number[] = [];
 
   /** Creates the tap unless it exists. A tap created here vanishes with its last descriptor. */
   tap(request: TapRequest): OpenInterface {
@@ -33,16 +33,24 @@ export class Devices {
   }
 
   async macvtap(name: string, count: number): Promise<OpenInterface> {
-    const [{ ifindex } = { ifindex: 0 }] = await query<Link>('ip', 'link', 'show', 'dev', name);
-    const device = deviceOfMacvtap(name, ifindex);
+    const [{ ifindex } = { ifindex: 0 }] = await queryIprouteJson<Link>(
+      'ip',
+      'link',
+      'show',
+      'dev',
+      name,
+    );
+    const device = macvtapDeviceNumber(name, ifindex);
     if (device === '') throw new Error(`/sys/class/net does not show the macvtap ${name}`);
     const defaultPath = `/dev/tap${ifindex}`;
-    if (deviceAt(defaultPath) === device)
+    if (charDeviceNumberAt(defaultPath) === device)
       return { name, queues: this.#openTimes(defaultPath, count) };
     // Interface indexes repeat between network namespaces, so that node may be another macvtap's.
     const privateDevicePath = `/dev/dwcp-tap-${randomBytes(4).toString('hex')}`;
     try {
-      await run({ argv: ['mknod', '-m', '600', privateDevicePath, 'c', ...device.split(':')] });
+      await runProgram({
+        argv: ['mknod', '-m', '600', privateDevicePath, 'c', ...device.split(':')],
+      });
       return { name, queues: this.#openTimes(privateDevicePath, count) };
     } finally {
       rmSync(privateDevicePath, { force: true });
@@ -60,13 +68,13 @@ export class Devices {
 
   /** Idempotent. */
   close(): void {
-    for (const fd of this.#open.splice(0)) closeSync(fd);
+    for (const fd of this.#openFds.splice(0)) closeSync(fd);
   }
 
   #openTimes(path: string, count: number): readonly number[] {
     return Array.from({ length: count }, () => {
       const fd = openSync(path, 'r+');
-      this.#open.push(fd);
+      this.#openFds.push(fd);
       return fd;
     });
   }

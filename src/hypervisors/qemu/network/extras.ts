@@ -1,74 +1,92 @@
 /** Finds the state on a tap that dwcp cannot recreate on another host. */
-import { textOf } from '../../vmm/find-process.ts';
+import { readTextOrEmpty } from '../../vmm/find-process.ts';
 import {
-  detailOf,
+  batchedOutputOf,
   findLinkByName,
-  kindOf,
   type Link,
-  outputOf,
-  query,
+  linkInfoDataOf,
+  linkKindOf,
+  queryIprouteJson,
 } from '../../vmm/host/iproute.ts';
 import {
+  BRIDGE_PORT_FLAGS,
   EXTRAS_MAX,
-  type Extra,
-  HOOK_ALIAS,
+  HOOK_ALIAS_PREFIX,
   MACVTAP_MODES,
-  PORT_FLAGS,
-  TEXT_MAX,
+  TEXT_LENGTH_MAX,
+  type UnsupportedTapState,
 } from './attachment.ts';
 
-const FIREWALLS: readonly (readonly string[])[] = [
+const FIREWALL_DUMP_COMMANDS: readonly (readonly string[])[] = [
   ['nft', 'list', 'ruleset'],
   ['iptables-save'],
   ['ip6tables-save'],
   ['ebtables-save'],
 ];
 /** Port settings that dwcp does not carry, and that a plain port lacks or has as 0. */
-const OTHER_PORT_SETTINGS = ['backup_port', 'backup_nhid', 'mcast_max_groups'];
+const UNCARRIED_PORT_SETTINGS = ['backup_port', 'backup_nhid', 'mcast_max_groups'];
 
 /** The interface need not exist: firewall rules may name it all the same. */
-export async function readExtras(name: string, links: readonly Link[]): Promise<readonly Extra[]> {
+export async function readUnsupportedTapState(
+  name: string,
+  links: readonly Link[],
+): Promise<readonly UnsupportedTapState[]> {
   const link = findLinkByName(links, name);
-  const readers = link === undefined ? [] : [addresses, routes, neighbours, qdiscs, groups];
-  const read = await Promise.all([...readers, firewallRules].map((reader) => reader(name)));
+  const readers =
+    link === undefined
+      ? []
+      : [
+          readStaticAddresses,
+          readStaticRoutes,
+          readPermanentNeighbours,
+          readCustomQdiscs,
+          readMulticastGroups,
+        ];
+  const read = await Promise.all([...readers, findFirewallRules].map((reader) => reader(name)));
   const all = [...(link === undefined ? [] : linkExtras(link, links)), ...read.flat()];
-  return all.slice(0, EXTRAS_MAX).map(({ kind, value }) => extra(kind, value.slice(0, TEXT_MAX)));
+  return all
+    .slice(0, EXTRAS_MAX)
+    .map(({ kind, value }) => createExtraSetting(kind, value.slice(0, TEXT_LENGTH_MAX)));
 }
 
-function extra(kind: string, value: string): Extra {
+function createExtraSetting(kind: string, value: string): UnsupportedTapState {
   return { kind, value };
 }
 
 /** Null for a macvtap that dwcp cannot recreate, and for any other interface. */
 export function macvtapOf(link: Link): { readonly parent: string; readonly mode: string } | null {
-  const mode = String(detailOf(link, 'mode'));
-  const isKnown = kindOf(link) === 'macvtap' && MACVTAP_MODES.includes(mode);
-  return isKnown && typeof link.link === 'string' ? { parent: link.link, mode } : null;
+  const mode = String(linkInfoDataOf(link, 'mode'));
+  const isRecreatable = linkKindOf(link) === 'macvtap' && MACVTAP_MODES.includes(mode);
+  return isRecreatable && typeof link.link === 'string' ? { parent: link.link, mode } : null;
 }
 
-function linkExtras(link: Link, links: readonly Link[]): readonly Extra[] {
+function linkExtras(link: Link, links: readonly Link[]): readonly UnsupportedTapState[] {
   const { ifname, ifalias = '', master, linkinfo } = link;
-  const extras: Extra[] = [];
-  if (kindOf(link) !== 'tun' && macvtapOf(link) === null) {
+  const extras: UnsupportedTapState[] = [];
+  if (linkKindOf(link) !== 'tun' && macvtapOf(link) === null) {
     const parent = link.link ?? 'an interface of another network namespace';
-    extras.push(extra(kindOf(link), `in ${detailOf(link, 'mode')} mode on ${parent}`));
+    extras.push(
+      createExtraSetting(linkKindOf(link), `in ${linkInfoDataOf(link, 'mode')} mode on ${parent}`),
+    );
   }
   if (linkinfo?.info_slave_kind === 'bridge') {
     for (const [key, value] of Object.entries(linkinfo.info_slave_data ?? {})) {
-      const isSet = OTHER_PORT_SETTINGS.includes(key) ? Boolean(value) : value === true;
-      if (isSet && !PORT_FLAGS.includes(key)) extras.push(extra('port setting', key));
+      const isSet = UNCARRIED_PORT_SETTINGS.includes(key) ? Boolean(value) : value === true;
+      if (isSet && !BRIDGE_PORT_FLAGS.includes(key))
+        extras.push(createExtraSetting('port setting', key));
     }
   } else if (master !== undefined) {
-    extras.push(extra(`${linkinfo?.info_slave_kind ?? 'unknown'} master`, master));
+    extras.push(createExtraSetting(`${linkinfo?.info_slave_kind ?? 'unknown'} master`, master));
   }
-  if (link.xdp !== undefined) extras.push(extra('program', 'XDP'));
-  if (ifalias.startsWith(HOOK_ALIAS)) extras.push(extra('label', ifalias.slice(HOOK_ALIAS.length)));
+  if (link.xdp !== undefined) extras.push(createExtraSetting('program', 'XDP'));
+  if (ifalias.startsWith(HOOK_ALIAS_PREFIX))
+    extras.push(createExtraSetting('label', ifalias.slice(HOOK_ALIAS_PREFIX.length)));
   for (const upper of links) {
-    if (upper.link === ifname) extras.push(extra('stacked interface', upper.ifname));
+    if (upper.link === ifname) extras.push(createExtraSetting('stacked interface', upper.ifname));
   }
-  const isOn = (file: string): boolean => textOf(`/proc/sys/net/${file}`).trim() === '1';
-  if (isOn(`ipv4/conf/${ifname}/proxy_arp`)) extras.push(extra('sysctl', 'proxy_arp'));
-  if (isOn(`ipv6/conf/${ifname}/proxy_ndp`)) extras.push(extra('sysctl', 'proxy_ndp'));
+  const isOn = (file: string): boolean => readTextOrEmpty(`/proc/sys/net/${file}`).trim() === '1';
+  if (isOn(`ipv4/conf/${ifname}/proxy_arp`)) extras.push(createExtraSetting('sysctl', 'proxy_arp'));
+  if (isOn(`ipv6/conf/${ifname}/proxy_ndp`)) extras.push(createExtraSetting('sysctl', 'proxy_ndp'));
   return extras;
 }
 
@@ -79,13 +97,19 @@ interface Address {
 }
 
 /** Omits the addresses that an interface gets by itself. */
-async function addresses(name: string): Promise<readonly Extra[]> {
-  const [link] = await query<{ addr_info?: Address[] }>('ip', 'address', 'show', 'dev', name);
+async function readStaticAddresses(name: string): Promise<readonly UnsupportedTapState[]> {
+  const [link] = await queryIprouteJson<{ addr_info?: Address[] }>(
+    'ip',
+    'address',
+    'show',
+    'dev',
+    name,
+  );
   const isAutomatic = ({ local, dynamic }: Address): boolean =>
     dynamic === true || /^fe80:(?::\w+){3,4}$/.test(local);
   return (link?.addr_info ?? [])
     .filter((address) => !isAutomatic(address))
-    .map(({ local, prefixlen }) => extra('address', `${local}/${prefixlen}`));
+    .map(({ local, prefixlen }) => createExtraSetting('address', `${local}/${prefixlen}`));
 }
 
 interface Route {
@@ -95,53 +119,54 @@ interface Route {
   readonly protocol?: string;
 }
 
-async function routes(name: string): Promise<readonly Extra[]> {
-  const all = await query<Route>('ip', 'route', 'show', 'table', 'all', 'dev', name);
+async function readStaticRoutes(name: string): Promise<readonly UnsupportedTapState[]> {
+  const all = await queryIprouteJson<Route>('ip', 'route', 'show', 'table', 'all', 'dev', name);
   return all
     .filter(({ protocol }) => protocol !== 'kernel' && protocol !== 'ra')
     .map(({ dst, gateway, table }) => {
       const parts = [dst, gateway && `via ${gateway}`, table && `table ${table}`];
-      return extra('route', parts.filter(Boolean).join(' '));
+      return createExtraSetting('route', parts.filter(Boolean).join(' '));
     });
 }
 
-async function neighbours(name: string): Promise<readonly Extra[]> {
+async function readPermanentNeighbours(name: string): Promise<readonly UnsupportedTapState[]> {
   const request = ['neighbour', 'show', 'dev', name, 'nud', 'permanent'];
-  const all = await query<{ dst: string; lladdr?: string }>('ip', ...request);
-  return all.map(({ dst, lladdr }) => extra('neighbour', `${dst} lladdr ${lladdr}`));
+  const all = await queryIprouteJson<{ dst: string; lladdr?: string }>('ip', ...request);
+  return all.map(({ dst, lladdr }) => createExtraSetting('neighbour', `${dst} lladdr ${lladdr}`));
 }
 
 /** The kernel's default qdiscs have the handle 0, and hold no filters. */
-async function qdiscs(name: string): Promise<readonly Extra[]> {
+async function readCustomQdiscs(name: string): Promise<readonly UnsupportedTapState[]> {
   // Plain text, because `tc -j` prints invalid JSON for several qdiscs.
-  const text = await outputIfAny(['tc', 'qdisc', 'show', 'dev', name]);
+  const text = await commandOutputOrEmpty(['tc', 'qdisc', 'show', 'dev', name]);
   return [...text.matchAll(/^qdisc (\S+) (?!0:)/gm)].map(([, kind = '']) =>
-    extra('tc qdisc', kind),
+    createExtraSetting('tc qdisc', kind),
   );
 }
 
-async function groups(name: string): Promise<readonly Extra[]> {
-  const text = await outputIfAny(['bridge', 'mdb', 'show']);
+async function readMulticastGroups(name: string): Promise<readonly UnsupportedTapState[]> {
+  const text = await commandOutputOrEmpty(['bridge', 'mdb', 'show']);
   return [...text.matchAll(/ port (\S+) grp (\S+).* permanent/g)]
     .filter(([, port]) => port === name)
-    .map(([, , group = '']) => extra('multicast group', group));
+    .map(([, , group = '']) => createExtraSetting('multicast group', group));
 }
 
-async function firewallRules(name: string): Promise<readonly Extra[]> {
-  const texts = await Promise.all(FIREWALLS.map(outputIfAny));
+async function findFirewallRules(name: string): Promise<readonly UnsupportedTapState[]> {
+  const texts = await Promise.all(FIREWALL_DUMP_COMMANDS.map(commandOutputOrEmpty));
   const isNamed = texts.some((text) => parseRuleInterfaces(text).includes(name));
-  return isNamed ? [extra('firewall rules for', name)] : [];
+  return isNamed ? [createExtraSetting('firewall rules for', name)] : [];
 }
 
 /** The names that a firewall's rules may match an interface by. nft quotes them, except in a hook's devices. */
 export function parseRuleInterfaces(rules: string): readonly string[] {
-  const uses = /"([^"\n]*)"|\bdevices = \{([^}]*)\}|\s(?:-[io]|--physdev-(?:in|out)) (\S+)/g;
-  return [...rules.matchAll(uses)].flatMap(
+  const interfacePattern =
+    /"([^"\n]*)"|\bdevices = \{([^}]*)\}|\s(?:-[io]|--physdev-(?:in|out)) (\S+)/g;
+  return [...rules.matchAll(interfacePattern)].flatMap(
     ([, quoted, devices, option]) => quoted ?? option ?? devices?.match(/[^\s",]+/g) ?? [],
   );
 }
 
 /** Empty on a host that lacks the program, or the kernel's part of it. */
-async function outputIfAny(argv: readonly string[]): Promise<string> {
-  return (await outputOf(argv)) ?? '';
+async function commandOutputOrEmpty(argv: readonly string[]): Promise<string> {
+  return (await batchedOutputOf(argv)) ?? '';
 }

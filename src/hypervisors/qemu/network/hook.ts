@@ -1,13 +1,13 @@
 /** The operator's network hook, which connects what dwcp cannot. A peer chooses neither the program nor its arguments. */
 
-import { type Command, type Link, run } from '../../vmm/host/iproute.ts';
-import { type Attachment, type Extra, extraText } from './attachment.ts';
-import { readExtras } from './extras.ts';
+import { type Command, type Link, runProgram } from '../../vmm/host/iproute.ts';
+import { type Attachment, formatTapExtra, type UnsupportedTapState } from './attachment.ts';
+import { readUnsupportedTapState } from './extras.ts';
 import { incompatibleNetworkError } from './plan.ts';
 
 export type HookAction = 'check' | 'up' | 'arrived' | 'down';
 
-export class Hook {
+export class NetworkHook {
   readonly #command: readonly string[];
   readonly #vm: string;
   readonly #attachment: Attachment;
@@ -27,19 +27,21 @@ export class Hook {
     vm: string,
     attachment: Attachment,
     links: readonly Link[],
-  ): Promise<Hook | null> {
+  ): Promise<NetworkHook | null> {
     const { id, name, extras } = attachment;
     if (extras.length === 0) return null;
-    const prepared = name === null ? [] : await readExtras(name, links);
-    const missing = extras.filter((extra) => !prepared.some((each) => coversExtra(each, extra)));
+    const existingState = name === null ? [] : await readUnsupportedTapState(name, links);
+    const missing = extras.filter(
+      (extra) => !existingState.some((each) => coversExtra(each, extra)),
+    );
     if (missing.length === 0) return null;
     if (command.length === 0) {
-      const problem = `has ${missing.map(extraText).join(', ')}, which dwcp cannot recreate at the destination`;
+      const problem = `has ${missing.map(formatTapExtra).join(', ')}, which dwcp cannot recreate at the destination`;
       const hint =
         "Set network.hook in the destination's configuration (docs/how-to/networks.md), or put the VM on a Linux bridge.";
       throw incompatibleNetworkError(id, problem, hint);
     }
-    const hook = new Hook(command, vm, attachment);
+    const hook = new NetworkHook(command, vm, attachment);
     await hook.run('check', name ?? '');
     return hook;
   }
@@ -49,13 +51,13 @@ export class Hook {
     const env = {
       DWCP_VM: this.#vm,
       DWCP_NETDEV: id,
-      DWCP_EXTRAS: extras.map(extraText).join('\n'),
+      DWCP_EXTRAS: extras.map(formatTapExtra).join('\n'),
     };
     return { argv: [...this.#command, action, name], env };
   }
 
   async run(action: HookAction, name: string): Promise<void> {
-    await run(this.command(action, name)).catch((error: Error) => {
+    await runProgram(this.command(action, name)).catch((error: Error) => {
       const problem = `was refused by the destination's network hook: ${error.message}`;
       throw incompatibleNetworkError(
         this.#attachment.id,
@@ -67,7 +69,10 @@ export class Hook {
 }
 
 /** Each host has addresses of its own. A label asks for the hook every time. */
-function coversExtra(prepared: Extra, { kind, value }: Extra): boolean {
-  if (kind !== prepared.kind || kind === 'label') return false;
-  return kind === 'address' || value === prepared.value;
+function coversExtra(
+  existingState: UnsupportedTapState,
+  { kind, value }: UnsupportedTapState,
+): boolean {
+  if (kind !== existingState.kind || kind === 'label') return false;
+  return kind === 'address' || value === existingState.value;
 }

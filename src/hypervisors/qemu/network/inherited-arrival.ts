@@ -6,14 +6,14 @@ import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
 import type { PendingCommands } from './pending-commands.ts';
 
-export class InheritedArrival {
+export class InheritedNetworkArrival {
   readonly #pendingCommands: PendingCommands;
   readonly #qemu: QemuProcess;
 
   constructor(pendingCommands: PendingCommands, qemu: QemuProcess) {
     this.#pendingCommands = pendingCommands;
     this.#qemu = qemu;
-    if (this.#isDue) onceLoaded(qemu, () => this.#arrive());
+    if (this.#isDue) onceIncomingVmLoaded(qemu, () => this.#arrive());
   }
 
   /** Asks QEMU, because its events are lost while no agent listens. */
@@ -42,10 +42,10 @@ export class InheritedArrival {
 }
 
 /** Calls `then` when QEMU has loaded an incoming VM, which has stopped at its source by then. */
-export function onceLoaded(qemu: QemuProcess, then: () => void): void {
-  const stop = qemu.onEvent(({ name, data }) => {
+export function onceIncomingVmLoaded(qemu: QemuProcess, onLoaded: () => void): void {
+  const unsubscribe = qemu.onEvent(({ name, data }) => {
     if (name !== 'RESUME' && !(name === 'MIGRATION' && data['status'] === 'completed')) return;
-    stop();
-    then();
+    unsubscribe();
+    onLoaded();
   });
 }

@@ -1,13 +1,15 @@
 /** Finds the taps and macvtaps that a process has open. */
 import { readdirSync, statSync } from 'node:fs';
-import { allPids, linkOf, textOf } from '../../vmm/find-process.ts';
+import { allPids, linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
-export function openInterfaces(pid: number): ReadonlyMap<string, string> {
+export function interfaceNamesByFd(pid: number): ReadonlyMap<string, string> {
   return new Map(
-    devicesOf(pid).flatMap(([fd, device]) => {
-      const tap = /^iff:\s*(\S+)/m.exec(textOf(`/proc/${pid}/fdinfo/${fd}`))?.[1];
-      const macvtap = /\/net\/([^/]+)\/(?:mac|ip)vtap\//.exec(linkOf(`/sys/dev/char/${device}`));
+    openCharDevicesOf(pid).flatMap(([fd, device]) => {
+      const tap = /^iff:\s*(\S+)/m.exec(readTextOrEmpty(`/proc/${pid}/fdinfo/${fd}`))?.[1];
+      const macvtap = /\/net\/([^/]+)\/(?:mac|ip)vtap\//.exec(
+        linkTargetOf(`/sys/dev/char/${device}`),
+      );
       const name = tap ?? macvtap?.[1];
       return name === undefined ? [] : [[fd, name] as const];
     }),
@@ -15,19 +17,19 @@ export function openInterfaces(pid: number): ReadonlyMap<string, string> {
 }
 
 /** A macvtap's character device, as `MAJOR:MINOR`. Empty if sysfs does not show the interface. */
-export function deviceOfMacvtap(name: string, ifindex: number): string {
-  return textOf(`/sys/class/net/${name}/macvtap/tap${ifindex}/dev`).trim();
+export function macvtapDeviceNumber(name: string, ifindex: number): string {
+  return readTextOrEmpty(`/sys/class/net/${name}/macvtap/tap${ifindex}/dev`).trim();
 }
 
 /** Looks only at QEMUs, because examining a file of a dead NFS server would block. */
 export function isOpenInQemu(device: string): boolean {
   return allPids()
-    .filter((pid) => /qemu|kvm/.test(linkOf(`/proc/${pid}/exe`)))
-    .some((pid) => devicesOf(pid).some(([, open]) => open === device));
+    .filter((pid) => /qemu|kvm/.test(linkTargetOf(`/proc/${pid}/exe`)))
+    .some((pid) => openCharDevicesOf(pid).some(([, open]) => open === device));
 }
 
 /** The numbers of the character device at `path`, as `MAJOR:MINOR`. Null for anything else. */
-export function deviceAt(path: string): string | null {
+export function charDeviceNumberAt(path: string): string | null {
   try {
     const stat = statSync(path, { bigint: true });
     if (!stat.isCharacterDevice()) return null;
@@ -38,11 +40,11 @@ export function deviceAt(path: string): string | null {
   }
 }
 
-function devicesOf(pid: number): readonly (readonly [fd: string, device: string])[] {
+function openCharDevicesOf(pid: number): readonly (readonly [fd: string, device: string])[] {
   const directory = `/proc/${pid}/fd`;
   try {
     return readdirSync(directory).flatMap((fd) => {
-      const device = deviceAt(`${directory}/${fd}`);
+      const device = charDeviceNumberAt(`${directory}/${fd}`);
       return device === null ? [] : [[fd, device] as const];
     });
   } catch {

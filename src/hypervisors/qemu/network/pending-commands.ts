@@ -11,7 +11,7 @@ import { attempt } from '../../../util/steps.ts';
 import { HOST_RECORDS } from '../../host-records.ts';
 import { isAlive, type ProcessIdentity } from '../../process-control.ts';
 import { listRecordFiles, readRecordFile } from '../../record-file.ts';
-import { type Command, run } from '../../vmm/host/iproute.ts';
+import { type Command, runProgram } from '../../vmm/host/iproute.ts';
 
 export interface PendingCommandList {
   /** Null while QEMU starts. */
@@ -20,18 +20,18 @@ export interface PendingCommandList {
   readonly onEnd: readonly Command[];
 }
 
-const commands = z.array(
+const commandListSchema = z.array(
   z.object({ argv: z.array(z.string()), env: z.record(z.string(), z.string()).optional() }),
 );
 const schema: z.ZodType<PendingCommandList> = z.object({
   process: z.object({ pid: z.number(), startTicks: z.number() }).nullable(),
-  onArrival: commands,
-  onEnd: commands,
+  onArrival: commandListSchema,
+  onEnd: commandListSchema,
 });
 
 const NO_PENDING_COMMANDS: PendingCommandList = { process: null, onArrival: [], onEnd: [] };
-const POLL_MS = 200;
-const byDataDir = new Map<string, PendingCommands>();
+const QEMU_EXIT_POLL_INTERVAL_MS = 200;
+const instancesByDataDir = new Map<string, PendingCommands>();
 
 export class PendingCommands {
   /** Told of each command that fails when nobody waits for it. */
@@ -39,7 +39,7 @@ export class PendingCommands {
   /** The keys of an earlier agent's lists whose arrival is still due, by the pid of their QEMU. */
   readonly inheritedArrivals: Map<number, string> = new Map();
   readonly #directory: string;
-  readonly #lists = new Map<string, PendingCommandList>();
+  readonly #commandListsByKey = new Map<string, PendingCommandList>();
   readonly #runningCleanUps = new Set<Promise<void>>();
   #timer: NodeJS.Timeout | null = null;
 
@@ -48,8 +48,9 @@ export class PendingCommands {
   }
 
   static of(dataDir: string): PendingCommands {
-    const pendingCommands = byDataDir.get(resolve(dataDir)) ?? new PendingCommands(dataDir);
-    byDataDir.set(resolve(dataDir), pendingCommands);
+    const pendingCommands =
+      instancesByDataDir.get(resolve(dataDir)) ?? new PendingCommands(dataDir);
+    instancesByDataDir.set(resolve(dataDir), pendingCommands);
     return pendingCommands;
   }
 
@@ -61,8 +62,8 @@ export class PendingCommands {
   async recover(warn: (message: string) => void): Promise<void> {
     this.warn = warn;
     for (const [key, list] of this.#readStoredLists()) {
-      if (this.#lists.has(key)) continue;
-      this.#lists.set(key, list);
+      if (this.#commandListsByKey.has(key)) continue;
+      this.#commandListsByKey.set(key, list);
       if (list.process === null) void this.end(key);
       else if (isAlive(list.process) && list.onArrival.length > 0)
         this.inheritedArrivals.set(list.process.pid, key);
@@ -76,7 +77,7 @@ export class PendingCommands {
     { onArrival = [], onEnd = [] }: Partial<Omit<PendingCommandList, 'process'>>,
   ): void {
     if (onArrival.length + onEnd.length === 0) return;
-    const list = this.#lists.get(key) ?? NO_PENDING_COMMANDS;
+    const list = this.#commandListsByKey.get(key) ?? NO_PENDING_COMMANDS;
     this.#store(key, {
       ...list,
       onArrival: [...list.onArrival, ...onArrival],
@@ -86,7 +87,7 @@ export class PendingCommands {
 
   /** Ends the list, if there is one, when this process ends. */
   follow(key: string, { pid, startTicks }: ProcessIdentity): void {
-    const list = this.#lists.get(key);
+    const list = this.#commandListsByKey.get(key);
     if (list === undefined) return;
     this.#store(key, { ...list, process: { pid, startTicks } });
     this.#poll();
@@ -94,10 +95,10 @@ export class PendingCommands {
 
   /** Runs every command, and then rejects if one failed. Resolves with whether any was due. */
   async arrive(key: string): Promise<boolean> {
-    const due = this.#lists.get(key)?.onArrival ?? [];
-    if (due.length === 0) return false;
-    const failures = await runAll(due);
-    const list = this.#lists.get(key);
+    const dueCommands = this.#commandListsByKey.get(key)?.onArrival ?? [];
+    if (dueCommands.length === 0) return false;
+    const failures = await runCollectingFailures(dueCommands);
+    const list = this.#commandListsByKey.get(key);
     if (list !== undefined) attempt(() => this.#store(key, { ...list, onArrival: [] }));
     if (failures.length > 0)
       throw new Error(`the VM's network is incomplete: ${failures.join('; ')}`);
@@ -106,10 +107,10 @@ export class PendingCommands {
 
   /** Never rejects. */
   async end(key: string): Promise<void> {
-    const list = this.#lists.get(key);
+    const list = this.#commandListsByKey.get(key);
     if (list === undefined) return;
-    this.#lists.delete(key);
-    const ending = runAll(list.onEnd).then((failures) => {
+    this.#commandListsByKey.delete(key);
+    const ending = runCollectingFailures(list.onEnd).then((failures) => {
       for (const failure of failures) this.warn(`cleaning up a VM's network: ${failure}`);
       attempt(() => rmSync(join(this.#directory, `${key}.json`), { force: true }));
       this.#runningCleanUps.delete(ending);
@@ -120,7 +121,7 @@ export class PendingCommands {
 
   /** Resolves once nothing is left of the QEMUs that have ended, so that their names and addresses are free. */
   async sweep(): Promise<void> {
-    for (const [key, { process }] of this.#lists) {
+    for (const [key, { process }] of this.#commandListsByKey) {
       if (process !== null && !isAlive(process)) void this.end(key);
     }
     this.#poll();
@@ -129,15 +130,15 @@ export class PendingCommands {
 
   /** Polls, because QEMU may be an earlier agent's child, or no longer managed. */
   #poll(): void {
-    if (this.#timer !== null || this.#lists.size === 0) return;
+    if (this.#timer !== null || this.#commandListsByKey.size === 0) return;
     this.#timer = setTimeout(() => {
       this.#timer = null;
       void this.sweep();
-    }, POLL_MS).unref();
+    }, QEMU_EXIT_POLL_INTERVAL_MS).unref();
   }
 
   #store(key: string, list: PendingCommandList): void {
-    this.#lists.set(key, list);
+    this.#commandListsByKey.set(key, list);
     const path = join(this.#directory, `${key}.json`);
     HOST_RECORDS.makeDirectory(this.#directory);
     HOST_RECORDS.write(path, JSON.stringify(list));
@@ -155,9 +156,9 @@ export class PendingCommands {
   }
 }
 
-async function runAll(due: readonly Command[]): Promise<readonly string[]> {
+async function runCollectingFailures(dueCommands: readonly Command[]): Promise<readonly string[]> {
   const failures: string[] = [];
-  for (const command of due)
-    await run(command).catch(({ message }: Error) => failures.push(message));
+  for (const command of dueCommands)
+    await runProgram(command).catch(({ message }: Error) => failures.push(message));
   return failures;
 }

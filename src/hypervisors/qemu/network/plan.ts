@@ -1,13 +1,13 @@
 /** Decides how this host gives a VM a tap, or why it cannot. Changes nothing. */
 import { DwcpError } from '../../../util/errors.ts';
 import {
-  detailOf,
-  filteringOf,
   findLinkByName,
   isBridge,
-  kindOf,
   type Link,
+  linkInfoDataOf,
+  linkKindOf,
   type PortVlans,
+  vlanFilterProtocolOf,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
 import type { Attachment, BridgePort, Macvtap } from './attachment.ts';
@@ -31,56 +31,60 @@ export interface TapPlan {
 /** Names that a kernel or a manager numbered, and that mean nothing on another host. */
 const AUTO_NUMBERED_NAME = /^(?:tap|vnet)\d+$/;
 /** A bridge takes the lowest address of its ports, and no unicast address is higher than this. */
-const HIGHEST_ADDRESS = 'fe:ff:ff:ff:ff:ff';
+const HIGHEST_UNICAST_MAC = 'fe:ff:ff:ff:ff:ff';
 
 /** `ifname` is the name that the VM's command line insists on. Throws `ERR_DWCP_INCOMPATIBLE`. */
 export function planTap(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
   if (wanted.macvtap !== null) return planMacvtap(wanted, wanted.macvtap, host);
-  const plan = planName(wanted, ifname, host);
-  return wanted.bridge === null ? plan : planPort(plan, wanted.bridge, host);
+  const plan = planTapName(wanted, ifname, host);
+  return wanted.bridge === null ? plan : planBridgePort(plan, wanted.bridge, host);
 }
 
 export function incompatibleNetworkError(id: string, problem: string, hint: string): DwcpError {
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', `the VM's network ${id} ${problem}`, { hint });
 }
 
-function planName(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
+function planTapName(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
   const { id } = wanted;
   const name = ifname ?? (AUTO_NUMBERED_NAME.test(wanted.name ?? '') ? null : wanted.name);
   const existing = findLinkByName(host.links, name);
-  const fresh = { attachment: { ...wanted, name }, existing: null, warnings: [] };
-  if (existing === undefined) return fresh;
+  const newTapPlan = { attachment: { ...wanted, name }, existing: null, warnings: [] };
+  if (existing === undefined) return newTapPlan;
   if (!isFreeTap(existing)) {
     if (ifname !== null) {
       const problem = `needs a tap named ${name}, and the destination uses that name already`;
       throw incompatibleNetworkError(id, problem, 'Give each VM its own ifname=, or omit it.');
     }
     const warning = `network ${id}: its tap gets another name, because the destination uses ${name} already`;
-    return { ...fresh, attachment: { ...wanted, name: null }, warnings: [warning] };
+    return { ...newTapPlan, attachment: { ...wanted, name: null }, warnings: [warning] };
   }
   const { master } = existing;
   const isBridged = wanted.bridge !== null;
-  checkAllowed(id, master ?? (isBridged ? wanted.bridge.name : existing.ifname), host);
-  const isJoined = !isBridged && wanted.name !== null && wanted.extras.length === 0 && master;
+  checkInterfaceAllowed(id, master ?? (isBridged ? wanted.bridge.name : existing.ifname), host);
+  const isUnexpectedlyBridged =
+    !isBridged && wanted.name !== null && wanted.extras.length === 0 && master;
   const warning = `network ${id}: ${name} is a port of ${master} at the destination, and of nothing at the source`;
-  return { ...fresh, existing, warnings: isJoined ? [warning] : [] };
+  return { ...newTapPlan, existing, warnings: isUnexpectedlyBridged ? [warning] : [] };
 }
 
 /** A multiqueue tap accepts further queues from anybody, which would take frames from another VM. */
 function isFreeTap(link: Link): boolean {
-  const isPersistent = detailOf(link, 'type') === 'tap' && detailOf(link, 'persist') === true;
-  const hasQueues = Boolean(detailOf(link, 'numqueues') || detailOf(link, 'numdisabled'));
+  const isPersistent =
+    linkInfoDataOf(link, 'type') === 'tap' && linkInfoDataOf(link, 'persist') === true;
+  const hasQueues = Boolean(
+    linkInfoDataOf(link, 'numqueues') || linkInfoDataOf(link, 'numdisabled'),
+  );
   return isPersistent && !hasQueues && !link.flags.includes('LOWER_UP');
 }
 
-function planPort(plan: TapPlan, port: BridgePort, host: HostNetwork): TapPlan {
+function planBridgePort(plan: TapPlan, port: BridgePort, host: HostNetwork): TapPlan {
   const { attachment, existing } = plan;
   const { id } = attachment;
   const bridge = checkedBridge(id, port, host);
   const ports = host.links.filter(({ master }) => master === port.name);
-  const others = ports.filter((each) => each !== existing);
-  const isPort = others.length < ports.length;
-  const wantedMtu = attachment.mtu ?? (isPort ? existing?.mtu : null) ?? bridge.mtu;
+  const otherPorts = ports.filter((each) => each !== existing);
+  const isAlreadyPort = otherPorts.length < ports.length;
+  const wantedMtu = attachment.mtu ?? (isAlreadyPort ? existing?.mtu : null) ?? bridge.mtu;
   const neededMtu = Math.min(attachment.mtu ?? 0, port.mtu ?? Infinity);
   if (neededMtu > bridge.mtu) {
     const problem = `needs MTU ${neededMtu}, and the destination's bridge ${port.name} has MTU ${bridge.mtu}`;
@@ -88,17 +92,22 @@ function planPort(plan: TapPlan, port: BridgePort, host: HostNetwork): TapPlan {
   }
   // A bridge follows the lowest MTU of its ports, unless its own was set. The kernel does not say
   // whether it was, so only a bridge that differs from its ports is known to stay as it is.
-  const lowest = (links: readonly Link[]): number => Math.min(...links.map(({ mtu }) => mtu));
-  const isMtuSet = ports.length > 0 && lowest(ports) !== bridge.mtu;
+  const lowestMtuOf = (links: readonly Link[]): number => Math.min(...links.map(({ mtu }) => mtu));
+  const isMtuSet = ports.length > 0 && lowestMtuOf(ports) !== bridge.mtu;
   const mtu =
-    isMtuSet || Math.min(wantedMtu, lowest(others)) === bridge.mtu ? wantedMtu : bridge.mtu;
-  const warnings = [...plan.warnings, ...strandedVlans(id, port, [bridge, ...others], host)];
+    isMtuSet || Math.min(wantedMtu, lowestMtuOf(otherPorts)) === bridge.mtu
+      ? wantedMtu
+      : bridge.mtu;
+  const warnings = [
+    ...plan.warnings,
+    ...strandedVlanWarnings(id, port, [bridge, ...otherPorts], host),
+  ];
   if (mtu !== wantedMtu) {
     warnings.push(
       `network ${id}: its tap gets MTU ${mtu} instead of ${wantedMtu}, so that the destination's bridge ${port.name} keeps its MTU`,
     );
   }
-  const address = isPort ? null : portAddress(attachment.address, bridge, others);
+  const address = isAlreadyPort ? null : choosePortMac(attachment.address, bridge, otherPorts);
   return { attachment: { ...attachment, mtu, address }, existing, warnings };
 }
 
@@ -106,7 +115,7 @@ function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
   const { name } = port;
   const refuse = (problem: string, hint: string): DwcpError =>
     incompatibleNetworkError(id, `is on bridge ${name}, ${problem}`, hint);
-  checkAllowed(id, name, host);
+  checkInterfaceAllowed(id, name, host);
   const bridge = findLinkByName(host.links, name);
   if (bridge === undefined || !isBridge(bridge)) {
     const hint = `Create it on the destination: ip link add ${name} type bridge`;
@@ -115,7 +124,7 @@ function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
   if (port.isUp && !bridge.flags.includes('UP')) {
     throw refuse('which is down at the destination', `Run there: ip link set ${name} up`);
   }
-  const filtering = filteringOf(bridge);
+  const filtering = vlanFilterProtocolOf(bridge);
   const wanted = port.filtering ?? (port.vlans !== null && filtering === 'off' ? 'on' : filtering);
   if (wanted !== filtering) {
     const problem = `whose VLAN filtering must be ${wanted} and is ${filtering} at the destination`;
@@ -135,15 +144,15 @@ function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
 }
 
 /** An address with which the port leaves its bridge's address as it is. */
-function portAddress(wanted: string | null, bridge: Link, others: readonly Link[]): string {
+function choosePortMac(wanted: string | null, bridge: Link, otherPorts: readonly Link[]): string {
   const { address = '' } = bridge;
   // Without an uplink, the bridge's address is that of whichever taps it has.
-  const hasUplink = others.some((port) => kindOf(port) !== 'tun');
+  const hasUplink = otherPorts.some((port) => linkKindOf(port) !== 'tun');
   if (!hasUplink && /[^0:]/.test(address)) return address;
-  return wanted?.startsWith('fe:') && wanted > address ? wanted : HIGHEST_ADDRESS;
+  return wanted?.startsWith('fe:') && wanted > address ? wanted : HIGHEST_UNICAST_MAC;
 }
 
-function strandedVlans(
+function strandedVlanWarnings(
   id: string,
   port: BridgePort,
   peers: readonly Link[],
@@ -165,7 +174,7 @@ function planMacvtap(wanted: Attachment, { parent }: Macvtap, host: HostNetwork)
   const { id, mtu, address } = wanted;
   const refuse = (problem: string, hint: string): DwcpError =>
     incompatibleNetworkError(id, `is a macvtap on ${parent}, ${problem}`, hint);
-  checkAllowed(id, parent, host);
+  checkInterfaceAllowed(id, parent, host);
   const link = findLinkByName(host.links, parent);
   if (link === undefined) {
     const hint = 'Give the interface the same name on all hosts.';
@@ -184,14 +193,14 @@ function planMacvtap(wanted: Attachment, { parent }: Macvtap, host: HostNetwork)
   // A VM that returns finds the macvtap that its operator once created for it.
   const siblings = host.links.filter((each) => each === link || each.link === parent);
   const existing = siblings.find((each) => each.address === address) ?? null;
-  if (existing !== null && (kindOf(existing) !== 'macvtap' || host.isMacvtapOpen(existing))) {
+  if (existing !== null && (linkKindOf(existing) !== 'macvtap' || host.isMacvtapOpen(existing))) {
     const problem = `and at the destination ${existing.ifname} is in use with its address ${address}`;
     throw refuse(problem, 'Give each VM its own MAC address.');
   }
   return { attachment: { ...wanted, name: existing?.ifname ?? null }, existing, warnings: [] };
 }
 
-export function checkAllowed(
+export function checkInterfaceAllowed(
   id: string,
   name: string,
   { allow }: Pick<HostNetwork, 'allow'>,

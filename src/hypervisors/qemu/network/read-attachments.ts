@@ -1,29 +1,29 @@
 /** Reads from the kernel how a running QEMU's taps are connected, whoever set them up. */
 import type { Settings } from '../../vmm/command-line.ts';
-import { linkOf } from '../../vmm/find-process.ts';
+import { linkTargetOf } from '../../vmm/find-process.ts';
 import {
-  detailOf,
-  filteringOf,
   findLinkByName,
   isBridge,
-  kindOf,
   type Link,
-  query,
+  linkInfoDataOf,
+  linkKindOf,
+  queryIprouteJson,
   readLinks,
   readVlans,
+  vlanFilterProtocolOf,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
 import {
   type Attachment,
+  BRIDGE_PORT_FLAGS,
   type BridgePort,
-  bareAttachment,
-  barePort,
+  defaultBridgePort,
   LINK_FLAGS,
-  PORT_FLAGS,
-  PORT_NUMBERS,
+  NUMERIC_PORT_SETTINGS,
+  unconnectedAttachment,
 } from './attachment.ts';
-import { macvtapOf, readExtras } from './extras.ts';
-import { openInterfaces } from './open-interfaces.ts';
+import { macvtapOf, readUnsupportedTapState } from './extras.ts';
+import { interfaceNamesByFd } from './open-interfaces.ts';
 
 export interface TapBackend {
   readonly id: string;
@@ -46,18 +46,20 @@ export async function readAttachments(
   pid: number,
 ): Promise<readonly Attachment[]> {
   if (backends.length === 0) return [];
-  const namespace = linkOf(`/proc/${pid}/ns/net`);
-  if (namespace !== '' && namespace !== linkOf('/proc/self/ns/net')) {
+  const namespace = linkTargetOf(`/proc/${pid}/ns/net`);
+  if (namespace !== '' && namespace !== linkTargetOf('/proc/self/ns/net')) {
     return backends.map((backend) =>
       unreadableAttachment(backend, 'in another network namespace than the agent'),
     );
   }
   const links = await readLinks();
-  const found = interfacesOf(backends, openInterfaces(pid), links);
+  const linksByBackend = matchBackendsToLinks(backends, interfaceNamesByFd(pid), links);
   return Promise.all(
     backends.map((backend) => {
-      const link = found.get(backend);
-      return link === undefined ? attachmentFromOptions(backend) : read(backend, link, links);
+      const link = linksByBackend.get(backend);
+      return link === undefined
+        ? attachmentFromOptions(backend)
+        : readAttachment(backend, link, links);
     }),
   );
 }
@@ -66,60 +68,67 @@ export async function readAttachments(
  * QEMU reports neither name nor descriptor for a tap that a helper created, and the old name for a
  * renamed one. Such backends get the remaining open taps, in the order of creation.
  */
-function interfacesOf(
+function matchBackendsToLinks(
   backends: readonly TapBackend[],
-  open: ReadonlyMap<string, string>,
+  interfaceNamesByDescriptor: ReadonlyMap<string, string>,
   links: readonly Link[],
 ): ReadonlyMap<TapBackend, Link> {
-  const names = new Set(open.values());
-  const found = new Map<TapBackend, Link>();
+  const names = new Set(interfaceNamesByDescriptor.values());
+  const linksByBackend = new Map<TapBackend, Link>();
   for (const backend of backends) {
     const { settings } = backend;
     const link = findLinkByName(
       links,
-      settings.get('ifname') ?? open.get(settings.get('fd') ?? ''),
+      settings.get('ifname') ?? interfaceNamesByDescriptor.get(settings.get('fd') ?? ''),
     );
     if (link !== undefined && (names.size === 0 || names.has(link.ifname)))
-      found.set(backend, link);
+      linksByBackend.set(backend, link);
   }
-  const assignedLinks = new Set(found.values());
-  const left = links
+  const assignedLinks = new Set(linksByBackend.values());
+  const unassignedLinks = links
     .filter((link) => names.has(link.ifname) && !assignedLinks.has(link))
     .sort((one, other) => one.ifindex - other.ifindex);
   for (const backend of backends) {
-    const link = found.has(backend) || backend.settings.get('fd') ? undefined : left.shift();
-    if (link !== undefined) found.set(backend, link);
+    const link =
+      linksByBackend.has(backend) || backend.settings.get('fd')
+        ? undefined
+        : unassignedLinks.shift();
+    if (link !== undefined) linksByBackend.set(backend, link);
   }
-  return found;
+  return linksByBackend;
 }
 
 /** An agent that may not inspect QEMU still learns the bridge that a helper was asked for. */
 function attachmentFromOptions(backend: TapBackend): Attachment {
   const bridge = backend.settings.get('br');
   if (bridge === null) return unreadableAttachment(backend, 'that the agent cannot find');
-  return { ...bareAttachment(backend.id), isUp: true, bridge: barePort(bridge) };
+  return { ...unconnectedAttachment(backend.id), isUp: true, bridge: defaultBridgePort(bridge) };
 }
 
 function unreadableAttachment({ id, queues }: TapBackend, where: string): Attachment {
-  return { ...bareAttachment(id), queues, extras: [{ kind: 'an interface', value: where }] };
+  return { ...unconnectedAttachment(id), queues, extras: [{ kind: 'an interface', value: where }] };
 }
 
-async function read(backend: TapBackend, link: Link, links: readonly Link[]): Promise<Attachment> {
+async function readAttachment(
+  backend: TapBackend,
+  link: Link,
+  links: readonly Link[],
+): Promise<Attachment> {
   const master = findLinkByName(links, link.master);
   const [bridge, extras] = await Promise.all([
-    master !== undefined && isBridge(master) ? readPort(link, master) : null,
-    readExtras(link.ifname, links),
+    master !== undefined && isBridge(master) ? readBridgePort(link, master) : null,
+    readUnsupportedTapState(link.ifname, links),
   ]);
   const macvtap = macvtapOf(link);
   return {
     id: backend.id,
     name: link.ifname,
-    isPersistent: detailOf(link, 'persist') === true,
+    isPersistent: linkInfoDataOf(link, 'persist') === true,
     queues: backend.queues,
     isUp: link.flags.includes('UP'),
     mtu: link.mtu,
     // A plain tap that stands in for another kind of interface must not take the NIC's address.
-    address: kindOf(link) === 'tun' || macvtap !== null ? (link.address ?? null) : null,
+    address: linkKindOf(link) === 'tun' || macvtap !== null ? (link.address ?? null) : null,
     txQueueLength: link.txqlen ?? null,
     flags: LINK_FLAGS.filter((flag) => link.flags.includes(flag)),
     alias: link.ifalias ?? null,
@@ -129,12 +138,12 @@ async function read(backend: TapBackend, link: Link, links: readonly Link[]): Pr
   };
 }
 
-async function readPort(link: Link, bridge: Link): Promise<BridgePort> {
+async function readBridgePort(link: Link, bridge: Link): Promise<BridgePort> {
   const [vlans, entries] = await Promise.all([
     readVlans([bridge]),
-    query<ForwardingEntry>('bridge', 'fdb', 'show', 'dev', link.ifname),
+    queryIprouteJson<ForwardingEntry>('bridge', 'fdb', 'show', 'dev', link.ifname),
   ]);
-  const filtering = filteringOf(bridge);
+  const filtering = vlanFilterProtocolOf(bridge);
   return {
     name: bridge.ifname,
     isUp: bridge.flags.includes('UP'),
@@ -153,8 +162,8 @@ async function readPort(link: Link, bridge: Link): Promise<BridgePort> {
 export function portSettingsOf(link: Link): BridgePort['settings'] {
   const settings: Record<string, boolean | number> = {};
   for (const [key, value] of Object.entries(link.linkinfo?.info_slave_data ?? {})) {
-    if (PORT_FLAGS.includes(key)) settings[key] = value === true;
-    else if (PORT_NUMBERS.includes(key)) settings[key] = Number(value);
+    if (BRIDGE_PORT_FLAGS.includes(key)) settings[key] = value === true;
+    else if (NUMERIC_PORT_SETTINGS.includes(key)) settings[key] = Number(value);
   }
   return settings;
 }

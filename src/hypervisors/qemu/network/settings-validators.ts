@@ -3,12 +3,12 @@ import type { NetworkSettings } from '../../../ports/vmm/host.ts';
 import { argument } from '../../../util/input/name.ts';
 import { listOf, type Validator } from '../../../util/input/validator.ts';
 
-const pattern: Validator<string> = {
+const interfacePatternValidator: Validator<string> = {
   allowed: 'the name of an interface, which may end in *',
   read: (value) => (typeof value === 'string' && /^(?:[^\s*]+\*?|\*)$/.test(value) ? value : null),
 };
 
-const hook: Validator<readonly string[]> = {
+const hookCommandValidator: Validator<readonly string[]> = {
   allowed: 'a list of a program and its arguments, such as [/etc/dwcp/network-hook]',
   read: (value) => {
     const args = listOf(argument).read(value);
@@ -16,7 +16,9 @@ const hook: Validator<readonly string[]> = {
   },
 };
 
-export const NETWORK: { readonly [K in keyof NetworkSettings]: Validator<NetworkSettings[K]> } = {
-  allow: listOf(pattern),
-  hook,
+export const NETWORK_VALIDATORS: {
+  readonly [K in keyof NetworkSettings]: Validator<NetworkSettings[K]>;
+} = {
+  allow: listOf(interfacePatternValidator),
+  hook: hookCommandValidator,
 };

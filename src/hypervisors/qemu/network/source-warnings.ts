@@ -1,11 +1,11 @@
 /** What a source tells the operator about a VM's taps, and asks of the destination's release. */
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { type Attachment, extraText, OWN_MACVTAP } from './attachment.ts';
+import { type Attachment, DWCP_MACVTAP_NAME_PATTERN, formatTapExtra } from './attachment.ts';
 
-export const ATTACHMENTS_TERM = 'attachments';
+export const ATTACHMENTS_EXPECTATION = 'attachments';
 
 const DEFAULT_MTU = 1500;
-const ON_BY_DEFAULT = ['learning', 'flood', 'mcast_flood', 'bcast_flood'];
+const PORT_FLAGS_ON_BY_DEFAULT = ['learning', 'flood', 'mcast_flood', 'bcast_flood'];
 
 export function warnAboutTaps(
   attachments: readonly Attachment[],
@@ -13,18 +13,18 @@ export function warnAboutTaps(
 ): void {
   for (const attachment of attachments) {
     const { id, name, macvtap } = attachment;
-    if (macvtap !== null && !OWN_MACVTAP.test(name ?? '')) {
+    if (macvtap !== null && !DWCP_MACVTAP_NAME_PATTERN.test(name ?? '')) {
       warnings.warn(
         `network ${id}: the macvtap ${name} stays on the source, and takes the frames that its neighbours there send to the VM; delete it after the migration`,
       );
     }
-    const lost = describeAdvancedTapSettings(attachment).join(', ');
-    if (lost === '') continue;
-    const what = `the settings of network ${id} (${lost})`;
-    if (!attachment.isPersistent) warnings.expect(ATTACHMENTS_TERM, what, 'refuse');
+    const advancedSettingsText = describeAdvancedTapSettings(attachment).join(', ');
+    if (advancedSettingsText === '') continue;
+    const what = `the settings of network ${id} (${advancedSettingsText})`;
+    if (!attachment.isPersistent) warnings.expect(ATTACHMENTS_EXPECTATION, what, 'refuse');
     else {
       // Its operator creates this tap on every host, and an older destination uses it as it is.
-      warnings.expect(ATTACHMENTS_TERM, `${what} unless ${name} has them there`, 'warn');
+      warnings.expect(ATTACHMENTS_EXPECTATION, `${what} unless ${name} has them there`, 'warn');
     }
   }
 }
@@ -37,7 +37,8 @@ function describeAdvancedTapSettings({
   extras,
 }: Attachment): readonly string[] {
   const flags = Object.entries(bridge?.settings ?? {}).filter(
-    ([key, value]) => typeof value === 'boolean' && value !== ON_BY_DEFAULT.includes(key),
+    ([key, value]) =>
+      typeof value === 'boolean' && value !== PORT_FLAGS_ON_BY_DEFAULT.includes(key),
   );
   const vlans = bridge?.vlans ?? null;
   const isDefaultVlan =
@@ -48,6 +49,6 @@ function describeAdvancedTapSettings({
     ...flags.map(([key, value]) => `${key} ${value ? 'on' : 'off'}`),
     ...(vlans === null || isDefaultVlan ? [] : ['VLANs']),
     ...(bridge?.staticEntries.length ? ['static forwarding entries'] : []),
-    ...extras.map(extraText),
+    ...extras.map(formatTapExtra),
   ];
 }

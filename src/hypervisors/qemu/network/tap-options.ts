@@ -32,13 +32,13 @@ const TAP_OPENING_KEYS: ReadonlySet<string> = new Set([
 
 /** The tap and bridge backends, in the order in which QEMU creates them. */
 export function tapOptions(options: readonly CommandOption[]): readonly TapOption[] {
-  let unnamed = 0;
+  let unnamedCount = 0;
   return NETWORK_OPTIONS.flatMap((name) => options.filter((each) => each.name === name)).flatMap(
     (option) => {
       const settings = Settings.read(option.value ?? '', 'type');
       const type = settings.get('type');
       if (type === 'none' || type === 'nic') return [];
-      const id = settings.get('id') ?? `#${unnamed++}`;
+      const id = settings.get('id') ?? `#${unnamedCount++}`;
       return type === 'tap' || type === 'bridge' ? [{ option, id, settings }] : [];
     },
   );

@@ -10,14 +10,19 @@ import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProcessIdentity } from '../../process-control.ts';
 import { readCommandLine, type Settings, writeCommandLine } from '../../vmm/command-line.ts';
-import { detailOf, iproute, readLinks, readVlans } from '../../vmm/host/iproute.ts';
-import { type Attachment, bareAttachment, INTERFACE_NAME, QUEUES_MAX } from './attachment.ts';
-import { arrivalCommands, configure } from './configure.ts';
-import { Devices, type OpenInterface } from './devices.ts';
-import { Hook } from './hook.ts';
-import { onceLoaded } from './inherited-arrival.ts';
-import { deviceOfMacvtap, isOpenInQemu } from './open-interfaces.ts';
-import { checkOtherBackends } from './other-backends.ts';
+import { iproute, linkInfoDataOf, readLinks, readVlans } from '../../vmm/host/iproute.ts';
+import {
+  type Attachment,
+  INTERFACE_NAME_PATTERN,
+  QUEUES_MAX,
+  unconnectedAttachment,
+} from './attachment.ts';
+import { arrivalCommands, configureInterface } from './configure.ts';
+import { type OpenInterface, TapDeviceOpener } from './devices.ts';
+import { NetworkHook } from './hook.ts';
+import { onceIncomingVmLoaded } from './inherited-arrival.ts';
+import { isOpenInQemu, macvtapDeviceNumber } from './open-interfaces.ts';
+import { checkNonTapBackendsAllowed } from './other-backends.ts';
 import { PendingCommands } from './pending-commands.ts';
 import { type HostNetwork, incompatibleNetworkError, planTap, type TapPlan } from './plan.ts';
 import { rewriteTaps, tapOptions, withDescriptors } from './tap-options.ts';
@@ -42,7 +47,7 @@ export interface ArgsAndDescriptors {
 interface PlannedTap extends TapPlan {
   readonly settings: Settings;
   readonly queues: number;
-  readonly hook: Hook | null;
+  readonly hook: NetworkHook | null;
 }
 
 interface OpenTap extends PlannedTap {
@@ -55,10 +60,10 @@ export class VmNetworks {
   readonly #dependencies: NetworkDependencies;
   readonly #settings: NetworkSettings;
   readonly #pendingCommands: PendingCommands;
-  readonly #key = PendingCommands.newKey();
+  readonly #pendingCommandsKey = PendingCommands.newKey();
   /** The taps of the latest `launch`, which may be tried again. */
   #taps: OpenTap[] = [];
-  #arrival: Promise<void> | null = null;
+  #arrivalCompletion: Promise<void> | null = null;
 
   constructor(dependencies: NetworkDependencies) {
     const { allow = DEFAULT_NETWORK.allow, hook = DEFAULT_NETWORK.hook } =
@@ -73,19 +78,19 @@ export class VmNetworks {
    * them. Rejects with `ERR_DWCP_INCOMPATIBLE` before any change if this host cannot connect them.
    */
   async launch<T extends { readonly process: ProcessIdentity }>(
-    inheritance: ArgsAndDescriptors,
-    start: (inheritance: ArgsAndDescriptors) => Promise<T>,
+    argsAndFds: ArgsAndDescriptors,
+    start: (argsAndFds: ArgsAndDescriptors) => Promise<T>,
   ): Promise<T> {
-    const planned = await this.#plan(inheritance.args);
-    if (planned.length === 0) return start(inheritance);
-    const devices = new Devices();
+    const planned = await this.#plan(argsAndFds.args);
+    if (planned.length === 0) return start(argsAndFds);
+    const devices = new TapDeviceOpener();
     this.#taps = [];
     try {
-      const started = await start(await this.#open(planned, inheritance, devices));
-      this.#pendingCommands.follow(this.#key, started.process);
+      const started = await start(await this.#open(planned, argsAndFds, devices));
+      this.#pendingCommands.follow(this.#pendingCommandsKey, started.process);
       return started;
     } catch (error) {
-      await this.#pendingCommands.end(this.#key);
+      await this.#pendingCommands.end(this.#pendingCommandsKey);
       throw error;
     } finally {
       devices.close();
@@ -107,18 +112,18 @@ export class VmNetworks {
 
   /** As `launch`, for a VM that boots here. Its guest speaks at once, so the taps are connected first. */
   boot<T extends { readonly process: ProcessIdentity }>(
-    inheritance: ArgsAndDescriptors,
-    start: (inheritance: ArgsAndDescriptors) => Promise<T>,
+    argsAndFds: ArgsAndDescriptors,
+    start: (argsAndFds: ArgsAndDescriptors) => Promise<T>,
   ): Promise<T> {
-    return this.launch(inheritance, async (inheritance) => {
+    return this.launch(argsAndFds, async (argsAndFds) => {
       await this.connect();
-      await this.#pendingCommands.arrive(this.#key).catch((cause: Error) => {
+      await this.#pendingCommands.arrive(this.#pendingCommandsKey).catch((cause: Error) => {
         throw new DwcpError('ERR_DWCP_INCOMPATIBLE', cause.message, {
           hint: "Check this host's network, and the program that network.hook names.",
           cause,
         });
       });
-      return start(inheritance);
+      return start(argsAndFds);
     });
   }
 
@@ -126,14 +131,14 @@ export class VmNetworks {
   async connect(): Promise<void> {
     if (this.#dependencies.isTrial) return;
     for (const { name, attachment, hook } of this.#taps) {
-      await configure(name, attachment);
+      await configureInterface(name, attachment);
       await hook?.run('up', name);
     }
   }
 
   /** Does the rest as soon as QEMU has loaded the incoming VM. */
   connectOnceLoaded(qemu: QemuProcess): void {
-    if (this.#taps.length > 0) onceLoaded(qemu, () => void this.#arrive(qemu));
+    if (this.#taps.length > 0) onceIncomingVmLoaded(qemu, () => void this.#arrive(qemu));
   }
 
   /**
@@ -147,7 +152,7 @@ export class VmNetworks {
 
   /** Never rejects: in post-copy the VM already runs here, and failing its migration would end it. */
   #arrive(qemu: QemuProcess): Promise<void> {
-    this.#arrival ??= this.#pendingCommands.arrive(this.#key).then(
+    this.#arrivalCompletion ??= this.#pendingCommands.arrive(this.#pendingCommandsKey).then(
       (wasDue) => {
         // QEMU's first announcement may have found the path still closed.
         if (wasDue) qemu.execute('announce-self', ANNOUNCE_SELF_ARGUMENTS, () => {});
@@ -157,14 +162,14 @@ export class VmNetworks {
         this.#dependencies.warnings?.warn(message);
       },
     );
-    return this.#arrival;
+    return this.#arrivalCompletion;
   }
 
   async #plan(args: readonly string[]): Promise<readonly PlannedTap[]> {
     const { vm, attachments } = this.#dependencies;
     const { allow, hook } = this.#settings;
     const options = readCommandLine(args);
-    checkOtherBackends(options, allow);
+    checkNonTapBackendsAllowed(options, allow);
     const taps = tapOptions(options);
     if (taps.length === 0) return [];
     await this.#pendingCommands.sweep();
@@ -173,15 +178,19 @@ export class VmNetworks {
       links,
       vlans: await readVlans(links),
       allow,
-      isMacvtapOpen: ({ ifname, ifindex }) => isOpenInQemu(deviceOfMacvtap(ifname, ifindex)),
+      isMacvtapOpen: ({ ifname, ifindex }) => isOpenInQemu(macvtapDeviceNumber(ifname, ifindex)),
     };
     const planned: PlannedTap[] = [];
     for (const { id, settings } of taps) {
-      const wantedAttachment = attachments.find((each) => each.id === id) ?? bareAttachment(id);
+      const wantedAttachment =
+        attachments.find((each) => each.id === id) ?? unconnectedAttachment(id);
       const queues = wantedAttachment.queues ?? Number(settings.get('queues') ?? 1);
       const ifname = settings.get('ifname') || null;
       const isValid = Number.isInteger(queues) && queues >= 1 && queues <= QUEUES_MAX;
-      if (!isValid || (ifname !== null && !INTERFACE_NAME.test(ifname.replace('%d', '0')))) {
+      if (
+        !isValid ||
+        (ifname !== null && !INTERFACE_NAME_PATTERN.test(ifname.replace('%d', '0')))
+      ) {
         throw incompatibleNetworkError(
           id,
           'has an invalid ifname= or queues=',
@@ -194,7 +203,7 @@ export class VmNetworks {
         ...plan,
         settings,
         queues,
-        hook: await Hook.of(hook, vm, plan.attachment, links),
+        hook: await NetworkHook.of(hook, vm, plan.attachment, links),
       });
     }
     return planned;
@@ -202,11 +211,11 @@ export class VmNetworks {
 
   async #open(
     planned: readonly PlannedTap[],
-    inheritance: ArgsAndDescriptors,
-    devices: Devices,
+    argsAndFds: ArgsAndDescriptors,
+    devices: TapDeviceOpener,
   ): Promise<ArgsAndDescriptors> {
-    const descriptors = [...inheritance.descriptors];
-    const inherit = (fd: number): number => FIRST_INHERITED_FD + descriptors.push(fd) - 1;
+    const descriptors = [...argsAndFds.descriptors];
+    const addInheritedFd = (fd: number): number => FIRST_INHERITED_FD + descriptors.push(fd) - 1;
     const rewritten: Settings[] = [];
     for (const tap of planned) {
       const { attachment, settings, hook } = tap;
@@ -220,29 +229,32 @@ export class VmNetworks {
         );
       });
       const vhost = settings.isOn('vhost') ? devices.vhost(queues.length) : [];
-      const numbers = { queues: queues.map(inherit), vhost: vhost.map(inherit) };
-      rewritten.push(withDescriptors(settings, numbers));
+      const inheritedFds = { queues: queues.map(addInheritedFd), vhost: vhost.map(addInheritedFd) };
+      rewritten.push(withDescriptors(settings, inheritedFds));
       this.#taps.push({ ...tap, name });
       if (this.#dependencies.isTrial) continue;
-      this.#pendingCommands.add(this.#key, { onArrival: arrivalCommands(name, attachment) });
+      this.#pendingCommands.add(this.#pendingCommandsKey, {
+        onArrival: arrivalCommands(name, attachment),
+      });
       if (hook === null) continue;
       const [onArrival, onEnd] = [[hook.command('arrived', name)], [hook.command('down', name)]];
-      this.#pendingCommands.add(this.#key, { onArrival, onEnd });
+      this.#pendingCommands.add(this.#pendingCommandsKey, { onArrival, onEnd });
     }
     const options = rewriteTaps(
-      readCommandLine(inheritance.args),
+      readCommandLine(argsAndFds.args),
       () => rewritten.shift() as Settings,
     );
     return { args: writeCommandLine(options), descriptors };
   }
 
-  async #openInterface(tap: PlannedTap, devices: Devices): Promise<OpenInterface> {
+  async #openInterface(tap: PlannedTap, devices: TapDeviceOpener): Promise<OpenInterface> {
     const { attachment, existing, settings, queues } = tap;
     const { macvtap, address } = attachment;
     const request = {
       name: attachment.name ?? 'tap%d',
       queues,
-      isMultiqueue: queues > 1 || (existing !== null && detailOf(existing, 'multi_queue') === true),
+      isMultiqueue:
+        queues > 1 || (existing !== null && linkInfoDataOf(existing, 'multi_queue') === true),
       hasVnetHeader: settings.flat().get('vnet_hdr') === null || settings.isOn('vnet_hdr'),
     };
     if (this.#dependencies.isTrial) {
@@ -254,7 +266,7 @@ export class VmNetworks {
     if (existing !== null) return devices.macvtap(existing.ifname, queues);
     // Unlike a tap, a macvtap outlives its descriptors. No other interface ever gets this name.
     const name = `dwcp${PendingCommands.newKey()}`;
-    this.#pendingCommands.add(this.#key, {
+    this.#pendingCommands.add(this.#pendingCommandsKey, {
       onEnd: [{ argv: ['ip', 'link', 'delete', 'dev', name] }],
     });
     await iproute(

@@ -8,12 +8,12 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { GuestFiles } from '../../../ports/qemu/guest.ts';
 import { attempt } from '../../../util/steps.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
-import { handOverImages } from '../disks/confined-images.ts';
+import { chownImagesToVmUser } from '../disks/confined-images.ts';
 import { writePidFile } from '../host-files/pid-file.ts';
-import { placeMonitors } from '../monitors.ts';
+import { symlinkMonitorSockets } from '../monitors.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { RunRecords } from '../run-directory.ts';
-import { ownTpmState } from '../tpm/record.ts';
+import { makeTpmStateCurrent } from '../tpm/record.ts';
 
 export function guestFiles(
   runDirectory: string,
@@ -31,14 +31,14 @@ export function guestFiles(
     savedSettings: () => run.savedSettings(),
     saveSettings: (settings) => run.saveSettings(settings),
     forgetSettings: () => run.forgetSettings(),
-    place: () => {
+    placeFiles: () => {
       const { monitors = [], pidFile } = record;
-      placeMonitors(monitors, runDirectory);
+      symlinkMonitorSockets(monitors, runDirectory);
       // The VM runs without these, so a failure must not fail its arrival.
       if (pidFile !== undefined) attempt(() => writePidFile(pidFile, pid));
-      attempt(() => handOverImages(dataDirectoryOf(runDirectory), name, pid));
+      attempt(() => chownImagesToVmUser(dataDirectoryOf(runDirectory), name, pid));
     },
-    ownTpmState: () => ownTpmState(runDirectory, pid, name),
+    adoptTpmState: () => makeTpmStateCurrent(runDirectory, pid, name),
     release: () => run.release(),
   };
 }

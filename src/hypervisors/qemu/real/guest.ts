@@ -1,9 +1,9 @@
 /** A `QemuGuest` on a real QEMU process. */
 import type { GuestDescription, GuestReference } from '../../../ports/hypervisor.ts';
-import { DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/vmm/host.ts';
+import { DEFAULT_DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
 import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
@@ -12,11 +12,11 @@ import { PAGE_BYTES } from '../../vmm/memory.ts';
 import type { Qmp, QmpClient } from '../../vmm/qmp.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { cannotAccessDataDirectory } from '../confinement/confinement.ts';
-import { readConsoles } from '../consoles/listening.ts';
+import { readConsoleUrls } from '../consoles/listening.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { QemuGuest } from '../guest/guest.ts';
-import { InheritedArrival } from '../network/inherited-arrival.ts';
+import { InheritedNetworkArrival } from '../network/inherited-arrival.ts';
 import { PendingCommands } from '../network/pending-commands.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
@@ -43,7 +43,7 @@ export class RealQemuGuest extends QemuGuest {
   readonly #process: RealQemuProcess;
   readonly #inspector: RealInspector;
   readonly #args: readonly string[];
-  readonly #networkArrival: InheritedArrival;
+  readonly #networkArrival: InheritedNetworkArrival;
   #hostPageBytes: number | null = null;
 
   constructor(dependencies: RealQemuGuestDependencies) {
@@ -52,7 +52,7 @@ export class RealQemuGuest extends QemuGuest {
       record,
       runDirectory,
       qmp,
-      directUnderKvm = DIRECT_UNDER_KVM,
+      directUnderKvm = DEFAULT_DIRECT_UNDER_KVM,
     } = dependencies;
     const process = new QemuWithSwtpm(
       reference,
@@ -80,20 +80,27 @@ export class RealQemuGuest extends QemuGuest {
       files: guestFiles(runDirectory, record, reference),
       inspector,
       memory: sourceMemory(process, record.memoryBytes),
-      disks: new GuestDisks({ monitor: process, process, clock, host, kernel, description }),
+      disks: new GuestDisks({
+        monitor: process,
+        process,
+        clock,
+        host,
+        processDisks: kernel,
+        description,
+      }),
     });
     this.runDirectory = runDirectory;
     this.#process = process;
     this.#inspector = inspector;
     this.#args = record.args;
-    this.#networkArrival = new InheritedArrival(PendingCommands.of(dataDir), process);
+    this.#networkArrival = new InheritedNetworkArrival(PendingCommands.of(dataDir), process);
   }
 
   /** Also refreshes `consoles`, because the monitor can move them without any event. */
   override refreshNeeds(done: Completion<void>): void {
     this.#networkArrival.poll();
-    complete(
-      async () => readConsoles(await this.qmp(), this.#args),
+    completeFromPromise(
+      async () => readConsoleUrls(await this.qmp(), this.#args),
       (read) => {
         if (read.ok) this.consoles = read.value;
         super.refreshNeeds(done);

@@ -9,16 +9,16 @@ import type {
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
 import type { QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
-import type { ImagePlaces } from '../../../ports/vmm/disk-images.ts';
+import type { ImagePathContext } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { migrationInfo } from '../../../protocols/vmm/status.ts';
+import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
-import { ifPresent } from '../../record-file.ts';
+import { valueIfPresent } from '../../record-file.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
 import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
@@ -29,39 +29,39 @@ import {
   type LostFiles,
   withLostFileCaution,
 } from '../../vmm/disks/contents/lost-files.ts';
-import { describeFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
+import { describeNamedFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../vmm/disks/images/files.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
+import { memoizingQmpClient } from '../../vmm/qmp-snapshot.ts';
 import { checkSource } from '../checks/source.ts';
-import { withConfigFiles } from '../config-files.ts';
+import { inlineConfigFiles } from '../config-files.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
 import { cpuNeeds } from '../cpu/host-cpu.ts';
-import { checkReopening } from '../disks/confined-images.ts';
-import { refuseShareable } from '../disks/shareable.ts';
+import { checkImagesReopenable } from '../disks/confined-images.ts';
+import { refuseCopyOfShareableDisks } from '../disks/shareable.ts';
 import {
   describeLaunch,
   type LaunchParameters,
   type LaunchSource,
 } from '../launch/launch-parameters.ts';
-import { readNetworks, tapsInOrder } from '../launch/networks.ts';
+import { readNetworkBackends, tapsInCreationOrder } from '../launch/networks.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
-import { tapLinkOf } from '../network/attachment.ts';
+import { legacyTapDescriptionOf } from '../network/attachment.ts';
 import { checkTapsInSysfs } from '../network/changes.ts';
 import { readAttachments } from '../network/read-attachments.ts';
 import { warnAboutTaps } from '../network/source-warnings.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { RunRecords } from '../run-directory.ts';
-import { readBlocks } from '../runtime/blocks.ts';
-import { describeRunTime } from '../runtime/run-time.ts';
+import { queryBlockDevices } from '../runtime/blocks.ts';
+import { describeRunTimeState } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
-import { changeSince, type WatchedState } from '../runtime/watch.ts';
+import { describeChangeSince, type WatchedState } from '../runtime/watch.ts';
 import { describeTpm } from '../tpm/parameters.ts';
-import { readTpmRecord, stateOf, tpmRecordVersion } from '../tpm/record.ts';
+import { readTpmRecord, tpmRecordVersion, tpmStateOf } from '../tpm/record.ts';
 
 export class RealInspector implements QemuInspector {
   readonly #process: RealQemuProcess;
@@ -69,8 +69,8 @@ export class RealInspector implements QemuInspector {
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
   #cpu: GuestCpu | null = null;
-  #snapshot: Promise<QmpClient> | null = null;
-  #places: (ImagePlaces & { readonly version: string }) | null = null;
+  #pendingQmpSnapshot: Promise<QmpClient> | null = null;
+  #cachedImagePlaces: (ImagePathContext & { readonly version: string }) | null = null;
 
   constructor(process: RealQemuProcess, record: QemuRecord, directUnderKvm: boolean) {
     this.#process = process;
@@ -86,9 +86,9 @@ export class RealInspector implements QemuInspector {
   }
 
   readNeeds(knownNeeds: GuestNeeds, done: Completion<GuestNeeds>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       const qmp = await this.#process.qmp();
-      const { blocker } = migrationInfo(await qmp.ask('query-migrate'));
+      const { blocker } = parseMigrationInfo(await qmp.ask('query-migrate'));
       const cpu = knownNeeds.cpu === null ? await this.cpu() : null;
       return {
         blocker,
@@ -98,7 +98,7 @@ export class RealInspector implements QemuInspector {
   }
 
   probeRam(done: Completion<RamProbe>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       const qmp = await this.#sharedSnapshot();
       const ram = await findRam(qmp, this.#pid);
       const obstacle = await findDirectPathObstacle(qmp, this.#pid, ram, this.#directUnderKvm);
@@ -106,9 +106,9 @@ export class RealInspector implements QemuInspector {
     }, done);
   }
 
-  readAhead(): void {
+  prefetchLaunchData(): void {
     const { args } = this.#record;
-    complete(
+    completeFromPromise(
       () => hashBootFiles({ args, workingDirectory: workingDirectoryOf(this.#pid) }),
       () => {},
     );
@@ -119,17 +119,17 @@ export class RealInspector implements QemuInspector {
       const qmp = await this.#sharedSnapshot();
       const warnings = new WarningCollector();
       const record = this.#recordNow();
-      const args = withConfigFiles(record.args, workingDirectoryOf(this.#pid));
-      const networks = readNetworks(qmp);
+      const args = inlineConfigFiles(record.args, workingDirectoryOf(this.#pid));
+      const networks = readNetworkBackends(qmp);
       // The first waits mostly for QEMU and for files, and the second for other programs.
       const [{ launch, disks }, attachments] = await Promise.all([
         this.#describe(qmp, { ...record, args, networks }, options, warnings),
         networks.then((resolvedNetworks) =>
-          readAttachments(tapsInOrder(resolvedNetworks, args), this.#pid),
+          readAttachments(tapsInCreationOrder(resolvedNetworks, args), this.#pid),
         ),
       ]);
       warnAboutTaps(attachments, warnings);
-      const taps = attachments.map(tapLinkOf);
+      const taps = attachments.map(legacyTapDescriptionOf);
       return { launch: { ...launch, attachments, taps, ...warnings.launchFields }, disks };
     }, done);
   }
@@ -146,14 +146,21 @@ export class RealInspector implements QemuInspector {
       describeLaunch(qmp, this.#pid, source, warnings),
       this.cpu(),
     ]);
-    const lost = findLostFiles(launch.vm.drives, this.#pid, workingDirectoryOf(this.#pid));
-    const disks = await this.#findDisks(launch, lost, options);
+    const lostFiles = findLostFiles(launch.vm.drives, this.#pid, workingDirectoryOf(this.#pid));
+    const disks = await this.#findDisks(launch, lostFiles, options);
     const { vm, sharedDisks } = launch;
-    await refuseShareable(qmp, vm.drives, disks.copied);
-    const inputs = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
+    await refuseCopyOfShareableDisks(qmp, vm.drives, disks.copied);
+    const inputs = {
+      ...vm,
+      args: launch.args,
+      sharedDisks,
+      disks,
+      lost: lostFiles,
+      pid: this.#pid,
+    };
     const [runTime, files] = await Promise.all([
-      describeRunTime(runningVm(qmp, this.#pid, warnings), launch, disks.copied),
-      describeFiles({ ...inputs, workingDirectory: workingDirectoryOf(this.#pid) }, warnings),
+      describeRunTimeState(runningVm(qmp, this.#pid, warnings), launch, disks.copied),
+      describeNamedFiles({ ...inputs, workingDirectory: workingDirectoryOf(this.#pid) }, warnings),
     ]);
     // Only an older destination reads this. It stalls on hanging storage, so it is no default.
     const namesByKeptDisks = options.disks === 'auto';
@@ -167,14 +174,14 @@ export class RealInspector implements QemuInspector {
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void {
     this.#examine(async () => {
       const { reference, runDirectory } = this.#process;
-      const qmp = snapshotOf(await this.#process.qmp());
+      const qmp = memoizingQmpClient(await this.#process.qmp());
       const { memoryBytes, sharedDisks: declared } = this.#recordNow();
       const sharedDisks = declared.map((disk) =>
         resolveImagePath(disk, workingDirectoryOf(this.#pid)),
       );
       const vm = { qmp, reference, runDirectory, memoryBytes, sharedDisks, isDirect };
       await checkSource(vm, options);
-      await checkReopening(reference.name, this.#pid, qmp);
+      await checkImagesReopenable(reference.name, this.#pid, qmp);
     }, done);
   }
 
@@ -183,17 +190,17 @@ export class RealInspector implements QemuInspector {
    * snapshots taken at any time, and QEMU forbids hot-plugging only while its own migration runs.
    */
   checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       const vm = asDefinition(launch?.['vm']);
       if (vm === null) return;
       checkTapsInSysfs(this.#process.reference.name, launch ?? {});
       const qmp = await this.#process.qmp();
       const workingDirectory = workingDirectoryOf(this.#pid);
-      const blocks = readBlocks(qmp);
+      const blocks = queryBlockDevices(qmp);
       const [drives, devices, change] = await Promise.all([
         blocks.then((answer) => parseDrives(answer, workingDirectory)),
         readDevices(qmp),
-        changeSince(launch?.['watched'] as WatchedState | undefined, qmp, blocks),
+        describeChangeSince(launch?.['watched'] as WatchedState | undefined, qmp, blocks),
       ]);
       const difference = differenceBetween({ ...vm, drives, devices }, vm) ?? change;
       if (difference === null) return;
@@ -209,51 +216,51 @@ export class RealInspector implements QemuInspector {
   }
 
   /** Asked for every second, so it is read again only after a record has been written. */
-  imagePlaces(): ImagePlaces {
+  imagePlaces(): ImagePathContext {
     const { runDirectory } = this.#process;
     const run = new RunRecords(runDirectory);
     const version = `${run.guestVersion()} ${tpmRecordVersion(runDirectory)}`;
-    if (this.#places?.version === version) return this.#places;
-    const record = ifPresent(run.guest());
+    if (this.#cachedImagePlaces?.version === version) return this.#cachedImagePlaces;
+    const record = valueIfPresent(run.guest());
     const places = this.#placesOf(record ?? this.#record);
     // A read that failed may succeed next time.
-    this.#places = record === null ? null : { ...places, version };
+    this.#cachedImagePlaces = record === null ? null : { ...places, version };
     return places;
   }
 
-  #placesOf({ sharedDisks }: QemuRecord): ImagePlaces {
+  #placesOf({ sharedDisks }: QemuRecord): ImagePathContext {
     const workingDirectory = workingDirectoryOf(this.#pid);
     const resolve = (file: string): string => resolveImagePath(file, workingDirectory);
     const sharedFiles = new Set(sharedDisks.map(resolve));
     const tpm = readTpmRecord(this.#process.runDirectory, this.#pid);
-    const tpmDirectory = stateOf(tpm)?.directory ?? null;
+    const tpmDirectory = tpmStateOf(tpm)?.directory ?? null;
     return { resolve, sharedFiles, tpmDirectory };
   }
 
   /** Inspections that begin together ask each question once. */
   #sharedSnapshot(): Promise<QmpClient> {
-    this.#snapshot ??= this.#process
+    this.#pendingQmpSnapshot ??= this.#process
       .qmp()
       .finally(() => {
-        this.#snapshot = null;
+        this.#pendingQmpSnapshot = null;
       })
-      .then(snapshotOf);
-    return this.#snapshot;
+      .then(memoizingQmpClient);
+    return this.#pendingQmpSnapshot;
   }
 
   #examine<T>(work: () => Promise<T>, done: Completion<T>): void {
-    const refuse = async (error: unknown): Promise<never> => {
+    const rethrowWithCaution = async (error: unknown): Promise<never> => {
       const reading = this.#process
         .qmp()
         .then((qmp) => readDrives(qmp, workingDirectoryOf(this.#pid)));
       throw withLostFileCaution(error, await reading.catch(() => []), this.#pid);
     };
-    complete(() => work().catch(refuse), done);
+    completeFromPromise(() => work().catch(rethrowWithCaution), done);
   }
 
   async #findDisks(
     { vm: { drives }, sharedDisks }: LaunchParameters,
-    lost: LostFiles,
+    lostFiles: LostFiles,
     options: MigrationRequestOptions,
   ): Promise<DiskParameters> {
     // Skip the search for a VM without disks, unless the operator named a disk with `--disk`:
@@ -264,9 +271,9 @@ export class RealInspector implements QemuInspector {
       process: this.#process,
       files: IMAGE_FILES,
       drives,
-      declared: new Set(sharedDisks),
+      declaredSharedFiles: new Set(sharedDisks),
       workingDirectory: workingDirectoryOf(this.#pid),
-      lost,
+      lost: lostFiles,
     };
     return toPromise((done) => runSteps(systemClock(), findDisks(source, options), done));
   }
@@ -276,6 +283,6 @@ export class RealInspector implements QemuInspector {
    * of shared disks since it was loaded.
    */
   #recordNow(): QemuRecord {
-    return ifPresent(new RunRecords(this.#process.runDirectory).guest()) ?? this.#record;
+    return valueIfPresent(new RunRecords(this.#process.runDirectory).guest()) ?? this.#record;
   }
 }

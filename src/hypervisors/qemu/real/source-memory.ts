@@ -4,13 +4,13 @@
  */
 import type { SourceMemory } from '../../../ports/qemu/guest.ts';
 import type { TrackedRam } from '../../../ports/vmm/ram.ts';
-import { migrationInfo } from '../../../protocols/vmm/status.ts';
+import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
-import { lastScanMs } from '../../vmm/direct/scan-time.ts';
-import { readDiskParameters, readOffers } from '../../vmm/disk-parameters.ts';
+import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
+import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { useOfferedDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
@@ -23,14 +23,18 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
   const { name, pid } = process.reference;
   return {
     host: nativePageHost,
-    trackRam: (done) => complete(async () => track(await process.qmp(), pid, name), done),
-    lastScanMs: () => lastScanMs(pid),
+    trackRam: (done) =>
+      completeFromPromise(async () => track(await process.qmp(), pid, name), done),
+    lastScanMs: () => estimateFinalScanMs(pid),
     openDigests: (key, done) =>
-      complete(async () => openSourceDigests({ pid, memoryBytes }, await process.qmp(), key), done),
+      completeFromPromise(
+        async () => openSourceDigests({ pid, memoryBytes }, await process.qmp(), key),
+        done,
+      ),
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
-    shareKeptDisks: (options, done) =>
-      complete(async () => {
-        readOffers(options.endpoint, readDiskParameters(options));
+    referenceSharedDisks: (options, done) =>
+      completeFromPromise(async () => {
+        readDiskOffers(options.endpoint, readDiskParameters(options));
         return useOfferedDisks(options, uncopiedFiles(options), memoryBytes);
       }, done),
   };
@@ -52,12 +56,12 @@ async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
     region,
     tracker,
     checkSharedRamExcluded: (done) =>
-      complete(() => checkSharedRamExcluded(qmp, sharedBytes), done),
+      completeFromPromise(() => checkSharedRamExcluded(qmp, sharedBytes), done),
   };
 }
 
 async function checkSharedRamExcluded(qmp: Qmp, sharedBytes: number): Promise<void> {
-  const { totalBytes } = migrationInfo(await qmp.ask('query-migrate'));
+  const { totalBytes } = parseMigrationInfo(await qmp.ask('query-migrate'));
   if (totalBytes < sharedBytes) return;
   // A large total does not yet prove that QEMU will send the shared RAM, because video memory may
   // be larger than that RAM. So compare with the size of all other RAM blocks, plus a margin for

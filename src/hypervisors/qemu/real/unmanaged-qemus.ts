@@ -1,6 +1,6 @@
 /** Finds the QEMUs that dwcp started, without an agent and without its records. */
 import { systemClock } from '../../../system/clock.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { isInGuestScope } from '../../control-group.ts';
 import { allPids, commandLine } from '../../vmm/find-process.ts';
 import { openQmp } from '../../vmm/launch.ts';
@@ -15,7 +15,7 @@ export function unmanagedQemus(): UnmanagedQemus {
         .flatMap(commandLine)
         .flatMap((arg) => /^unix:(\/.*\/qmp),server=on,wait=off$/.exec(arg)?.[1] ?? []),
     connect: (path, done) =>
-      complete(async () => {
+      completeFromPromise(async () => {
         const qmp = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
         return { execute: qmp.execute.bind(qmp), detach: () => qmp.close() };
       }, done),

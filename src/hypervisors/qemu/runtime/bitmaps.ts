@@ -9,12 +9,12 @@ import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { driveName, readBlocks, readNodes } from './blocks.ts';
-import { isMentioned } from './running-vm.ts';
+import { driveName, queryBlockDevices, queryBlockNodes } from './blocks.ts';
+import { isNamedInOptions } from './running-vm.ts';
 
 /** What QEMU's stream can hold. */
-const NAME_BYTES_MAX = 255;
-const ALIAS = /^[A-Za-z][\w.-]{0,254}$/;
+const BITMAP_NAME_BYTES_MAX = 255;
+const NODE_ALIAS_PATTERN = /^[A-Za-z][\w.-]{0,254}$/;
 
 export interface BitmapSource {
   readonly qmp: QmpClient;
@@ -22,32 +22,35 @@ export interface BitmapSource {
   readonly options: readonly CommandOption[];
   readonly copied: readonly Pick<CopiedDisk, 'nodeName' | 'file'>[];
   /** The backing files of the copied disks, which the destination may not have. */
-  readonly merged: readonly string[];
+  readonly mergedBackingFiles: readonly string[];
   readonly warnings: WarningCollector;
 }
 
-export async function chooseBitmaps(source: BitmapSource): Promise<readonly CarriedBitmaps[]> {
-  const { qmp, options, copied, merged, warnings } = source;
-  const [blocks, nodes] = await Promise.all([readBlocks(qmp), readNodes(qmp)]);
+export async function chooseBitmapsToMigrate(
+  source: BitmapSource,
+): Promise<readonly CarriedBitmaps[]> {
+  const { qmp, options, copied, mergedBackingFiles, warnings } = source;
+  const [blocks, nodes] = await Promise.all([queryBlockDevices(qmp), queryBlockNodes(qmp)]);
   const migratedBitmaps = nodes.flatMap(
     ({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
       const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
-      const isMerged = block === undefined && merged.includes(file);
+      const isMerged = block === undefined && mergedBackingFiles.includes(file);
       const isCopied = isMerged || copied.some((d) => d.nodeName === node || d.file === file);
-      const alias = block?.device || (isMentioned(node, options) && !isMerged ? node : '');
+      const alias = block?.device || (isNamedInOptions(node, options) && !isMerged ? node : '');
       const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
         if (name === undefined || isDwcpName(name) || (persistent && !isCopied)) return [];
-        const fits = ALIAS.test(alias) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
-        if (fits && !inconsistent && !(persistent && ro)) return [name];
+        const fitsInStream =
+          NODE_ALIAS_PATTERN.test(alias) && Buffer.byteLength(name) <= BITMAP_NAME_BYTES_MAX;
+        if (fitsInStream && !inconsistent && !(persistent && ro)) return [name];
         const place = block === undefined ? file : `drive ${driveName(block)}`;
         warnings.warn(
           `dirty bitmap "${name}" of ${place} is left behind: make the next backup a full one`,
         );
         return [];
       });
-      const sent = all.filter(({ name = '' }) => names.includes(name));
-      const bits = sent.reduce(
-        (sum, one) => sum + Math.ceil(image['virtual-size'] / one.granularity),
+      const sentBitmaps = all.filter(({ name = '' }) => names.includes(name));
+      const bits = sentBitmaps.reduce(
+        (sum, bitmap) => sum + Math.ceil(image['virtual-size'] / bitmap.granularity),
         0,
       );
       return names.length === 0 ? [] : [{ node, alias, names, bits }];
@@ -65,14 +68,14 @@ export async function checkBitmapDisks(
   migratedBitmaps: readonly CarriedBitmaps[],
 ): Promise<void> {
   if (migratedBitmaps.length === 0) return;
-  const [blocks, nodes] = await Promise.all([readBlocks(qmp), readNodes(qmp)]);
-  const known = new Set([
+  const [blocks, nodes] = await Promise.all([queryBlockDevices(qmp), queryBlockNodes(qmp)]);
+  const knownNodeNames = new Set([
     ...blocks.map(({ device }) => device),
     ...nodes.map((n) => n['node-name']),
   ]);
-  const lost = migratedBitmaps.find(({ alias }) => !known.has(alias));
-  if (lost === undefined) return;
-  const what = `the destination QEMU has no block node ${lost.alias} for the dirty bitmap "${lost.names[0]}"`;
+  const bitmapsWithoutNode = migratedBitmaps.find(({ alias }) => !knownNodeNames.has(alias));
+  if (bitmapsWithoutNode === undefined) return;
+  const what = `the destination QEMU has no block node ${bitmapsWithoutNode.alias} for the dirty bitmap "${bitmapsWithoutNode.names[0]}"`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: 'Remove the bitmap with block-dirty-bitmap-remove, and make the next backup a full one.',
   });

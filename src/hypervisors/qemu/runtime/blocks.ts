@@ -1,15 +1,15 @@
 /** The parts of QEMU's answers about drives and block nodes that hold run-time state. */
-import { idOf } from '../../vmm/definition.ts';
+import { deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
-export interface Block {
+export interface QmpBlockInfo {
   /** Empty for a drive that a device made for a `-blockdev` node. */
   readonly device: string;
   readonly qdev?: string;
-  readonly inserted?: Node;
+  readonly inserted?: QmpBlockNode;
 }
 
-export interface Node {
+export interface QmpBlockNode {
   readonly 'node-name': string;
   readonly drv: string;
   readonly file: string;
@@ -18,10 +18,10 @@ export interface Node {
   readonly detect_zeroes: string;
   readonly write_threshold: number;
   readonly cache: { readonly writeback: boolean; readonly 'no-flush': boolean };
-  readonly 'dirty-bitmaps'?: readonly Bitmap[];
+  readonly 'dirty-bitmaps'?: readonly QmpDirtyBitmap[];
 }
 
-export interface Bitmap {
+export interface QmpDirtyBitmap {
   /** Absent for a block job's own bitmap. */
   readonly name?: string;
   readonly granularity: number;
@@ -29,14 +29,14 @@ export interface Bitmap {
   readonly inconsistent?: boolean;
 }
 
-export function readBlocks(qmp: QmpClient): Promise<readonly Block[]> {
+export function queryBlockDevices(qmp: QmpClient): Promise<readonly QmpBlockInfo[]> {
   return qmp.ask('query-block');
 }
 
-export function readNodes(qmp: QmpClient): Promise<readonly Node[]> {
+export function queryBlockNodes(qmp: QmpClient): Promise<readonly QmpBlockNode[]> {
   return qmp.ask('query-named-block-nodes', { flat: true });
 }
 
-export function driveName({ device, qdev = '' }: Block): string {
-  return device || idOf(qdev);
+export function driveName({ device, qdev = '' }: QmpBlockInfo): string {
+  return device || deviceIdOf(qdev);
 }

@@ -5,35 +5,39 @@ import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
-import { childrenOf, resolveImagePath } from '../../vmm/inventory.ts';
+import { qomChildrenOf, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readObjects } from './objects.ts';
-import { isMentioned, type RunningVm } from './running-vm.ts';
+import { isNamedInOptions, type RunningVm } from './running-vm.ts';
 
 /** What is known of a backend, be it from an option or from QEMU. */
-interface Backend {
+interface ChardevBackend {
   readonly kind: string;
   readonly path?: string | null | undefined;
   readonly host?: string | null | undefined;
   readonly port?: string | null | undefined;
 }
 
-interface Chardev extends Backend {
+interface Chardev extends ChardevBackend {
   readonly id: string;
 }
 
 /** `-serial` and `-parallel` name their chardevs `serial0`, `serial1` and so on. */
-const PORT = /^(serial|parallel)\d+$/;
+const PORT_CHARDEV_ID_PATTERN = /^(serial|parallel)\d+$/;
 /** The chardevs that QEMU creates for other options, and the lower half of a multiplexer. */
-const IMPLICIT = /^(?:#|compat_monitor|debugcon$|gdb$|guestfwd\.|usbserial|braille|qtest$)|-base$/;
-const DEFAULT_KINDS: ReadonlySet<string> = new Set(['vc', 'null', 'mux', 'stdio']);
+const IMPLICIT_CHARDEV_ID_PATTERN =
+  /^(?:#|compat_monitor|debugcon$|gdb$|guestfwd\.|usbserial|braille|qtest$)|-base$/;
+const DEFAULT_PORT_BACKENDS: ReadonlySet<string> = new Set(['vc', 'null', 'mux', 'stdio']);
 
-export async function withChardevs(
+export async function withCurrentChardevs(
   options: readonly CommandOption[],
   vm: RunningVm,
 ): Promise<readonly CommandOption[]> {
   const chardevs = await readChardevs(vm.qmp);
-  const [configured, started] = [optionsById(options), optionsById(vm.started)];
+  const [configured, started] = [
+    chardevOptionsById(options),
+    chardevOptionsById(vm.startupOptions),
+  ];
   const changes = new Map<CommandOption, readonly CommandOption[]>();
   const added: CommandOption[] = [];
   for (const [id, option] of configured) {
@@ -42,27 +46,31 @@ export async function withChardevs(
   }
   for (const chardev of chardevs) {
     const { id, kind } = chardev;
-    const [option, origin] = [configured.get(id), started.get(id) ?? configured.get(id)];
-    const port = PORT.exec(id)?.[1];
-    if (origin === undefined) {
-      if (port === undefined ? IMPLICIT.test(id) : DEFAULT_KINDS.has(kind)) continue;
+    const [option, originalOption] = [configured.get(id), started.get(id) ?? configured.get(id)];
+    const port = PORT_CHARDEV_ID_PATTERN.exec(id)?.[1];
+    if (originalOption === undefined) {
+      if (
+        port === undefined ? IMPLICIT_CHARDEV_ID_PATTERN.test(id) : DEFAULT_PORT_BACKENDS.has(kind)
+      )
+        continue;
       if (options.some(({ name }) => name === port)) continue;
-      const isUsed = isMentioned(id, options);
+      const isUsed = isNamedInOptions(id, options);
       if (isUsed || port !== undefined) added.push(await recreateChardevOption(chardev, vm));
       else
         vm.warnings.warn(`chardev ${id} (${kind}) was added while the VM ran, and is left behind`);
       if (port !== undefined && !isUsed) added.push({ name: port, value: `chardev:${id}` });
-    } else if (option !== undefined && hasChanged(backendOf(origin), chardev)) {
-      const user = option.name === 'chardev' ? [] : [{ ...option, value: `chardev:${id}` }];
-      changes.set(option, [await recreateChardevOption(chardev, vm), ...user]);
-    } else if (option !== undefined) warnOfOtherFile(id, backendOf(origin), vm);
+    } else if (option !== undefined && hasChanged(backendOf(originalOption), chardev)) {
+      const frontendOptions =
+        option.name === 'chardev' ? [] : [{ ...option, value: `chardev:${id}` }];
+      changes.set(option, [await recreateChardevOption(chardev, vm), ...frontendOptions]);
+    } else if (option !== undefined) warnIfOutputFileChanged(id, backendOf(originalOption), vm);
   }
   return [...options.flatMap((option) => changes.get(option) ?? option), ...added];
 }
 
 async function readChardevs(qmp: QmpClient): Promise<readonly Chardev[]> {
   const chardevs: Chardev[] = [];
-  for (const { path, type } of await childrenOf(qmp, '/chardevs')) {
+  for (const { path, type } of await qomChildrenOf(qmp, '/chardevs')) {
     const kind = type.replace(/^chardev-/, '');
     const addressQuery =
       kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
@@ -73,7 +81,7 @@ async function readChardevs(qmp: QmpClient): Promise<readonly Chardev[]> {
 }
 
 /** The option that creates each chardev. */
-function optionsById(options: readonly CommandOption[]): ReadonlyMap<string, CommandOption> {
+function chardevOptionsById(options: readonly CommandOption[]): ReadonlyMap<string, CommandOption> {
   const chardevOptions = new Map<string, CommandOption>();
   const counts: Record<string, number | null> = { serial: 0, parallel: 0 };
   for (const option of options) {
@@ -90,7 +98,7 @@ function optionsById(options: readonly CommandOption[]): ReadonlyMap<string, Com
 }
 
 /** Null for a spelling that says too little to notice a change. */
-function backendOf({ name, value }: CommandOption): Backend | null {
+function backendOf({ name, value }: CommandOption): ChardevBackend | null {
   if (name === 'chardev') {
     const settings = Settings.read(value ?? '', 'backend');
     const kind = settings.get('backend') ?? '';
@@ -98,14 +106,14 @@ function backendOf({ name, value }: CommandOption): Backend | null {
     const port = settings.get('to') === null ? settings.get('port') : '0';
     return { kind, path: settings.get('path'), port };
   }
-  const [, kind = '', place = ''] = /^(\w+)(?::([^,]*))?/.exec(value ?? '') ?? [];
-  if (kind === 'unix') return { kind: 'socket', path: place.includes('=') ? null : place };
-  if (/^(?:tcp|telnet)$/.test(kind)) return { kind: 'socket', port: place.split(':').at(-1) };
+  const [, kind = '', address = ''] = /^(\w+)(?::([^,]*))?/.exec(value ?? '') ?? [];
+  if (kind === 'unix') return { kind: 'socket', path: address.includes('=') ? null : address };
+  if (/^(?:tcp|telnet)$/.test(kind)) return { kind: 'socket', port: address.split(':').at(-1) };
   if (kind === 'file') return { kind, path: value?.slice('file:'.length) };
   return /^(?:null|pty|stdio|vc|pipe|udp)$/.test(kind) ? { kind } : null;
 }
 
-function hasChanged(before: Backend | null, now: Backend): boolean {
+function hasChanged(before: ChardevBackend | null, now: ChardevBackend): boolean {
   if (before === null) return false;
   if (before.kind !== now.kind) return true;
   if (now.kind !== 'socket') return false;
@@ -115,7 +123,11 @@ function hasChanged(before: Backend | null, now: Backend): boolean {
 }
 
 /** QEMU does not tell a chardev's file, so all that can be seen is that the first one is closed. */
-function warnOfOtherFile(id: string, before: Backend | null, { pid, warnings }: RunningVm): void {
+function warnIfOutputFileChanged(
+  id: string,
+  before: ChardevBackend | null,
+  { pid, warnings }: RunningVm,
+): void {
   const path = before?.kind === 'file' ? before.path : null;
   if (!path?.startsWith('/') || /^\/(?:dev|proc)\//.test(path)) return;
   const links = descriptorLinks(pid);
@@ -146,9 +158,9 @@ async function socketSettings(
     return null;
   const all = await qmp.ask<readonly { label: string; filename: string }[]>('query-chardev');
   const filename = all.find(({ label }) => label === chardev.id)?.filename ?? '';
-  const role = filename.includes(',server') ? { server: 'on', wait: 'off' } : {};
+  const serverSettings = filename.includes(',server') ? { server: 'on', wait: 'off' } : {};
   const protocol = /^(?:disconnected:)?(telnet|websocket):/.exec(filename)?.[1];
   const { path, host, port } = chardev;
-  if (path) return { path: resolveImagePath(path, workingDirectory), ...role };
-  return port ? { host, port, ...role, ...(protocol && { [protocol]: 'on' }) } : null;
+  if (path) return { path: resolveImagePath(path, workingDirectory), ...serverSettings };
+  return port ? { host, port, ...serverSettings, ...(protocol && { [protocol]: 'on' }) } : null;
 }

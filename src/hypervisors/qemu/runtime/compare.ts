@@ -6,16 +6,16 @@ import { DwcpError } from '../../../util/errors.ts';
 import { readDevices } from '../../vmm/inventory.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { readBlocks, readNodes } from './blocks.ts';
+import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
 import {
   deviceSettings,
-  IO_LIMIT,
+  IO_LIMIT_LABEL,
   mediumSettings,
   objectSettings,
+  pciSlotSettings,
   type Setting,
-  slotSettings,
-  thresholdSettings,
+  writeThresholdSettings,
 } from './settings.ts';
 
 const schema = z
@@ -40,16 +40,16 @@ export function asSourceSettings(value: unknown): SourceSettings | null {
 
 async function readSettings(qmp: QmpClient): Promise<readonly Setting[]> {
   const [blocks, nodes, objects, devices, slots] = await Promise.all([
-    readBlocks(qmp),
-    readNodes(qmp),
+    queryBlockDevices(qmp),
+    queryBlockNodes(qmp),
     readObjects(qmp),
     readDevices(qmp),
-    slotSettings(qmp),
+    pciSlotSettings(qmp),
   ]);
   return [
     ...slots,
     ...mediumSettings(blocks),
-    ...thresholdSettings(nodes, blocks),
+    ...writeThresholdSettings(nodes, blocks),
     ...(await objectSettings(qmp, objects)),
     ...(await deviceSettings(qmp, devices)),
   ];
@@ -61,39 +61,45 @@ export async function describeSettings(
   args: readonly string[],
   warnings: WarningCollector,
 ): Promise<SourceSettings> {
-  const settings = (await readSettings(qmp)).filter(isSet);
+  const settings = (await readSettings(qmp)).filter(differsFromUnset);
   const names = settings.flatMap(({ name, set }) => (set === undefined ? [] : [name]));
   // An older destination has what is on the command line, which may or may not be the same.
-  const isLimited = args.some((arg) => /throttling|\b(?:iops|bps)/.test(arg));
-  const limit = isLimited ? undefined : names.find((name) => name.startsWith(IO_LIMIT));
-  const some = `${names.slice(0, 4).join(', ')}${names.length > 4 ? ' and more' : ''}`;
-  if (limit !== undefined) warnings.expect('settings', limit, 'refuse');
-  else if (names.length > 0) warnings.expect('settings', `any run-time change to ${some}`, 'warn');
+  const hasIoLimitInArgs = args.some((arg) => /throttling|\b(?:iops|bps)/.test(arg));
+  const ioLimitName = hasIoLimitInArgs
+    ? undefined
+    : names.find((name) => name.startsWith(IO_LIMIT_LABEL));
+  const namesSummary = `${names.slice(0, 4).join(', ')}${names.length > 4 ? ' and more' : ''}`;
+  if (ioLimitName !== undefined) warnings.expect('settings', ioLimitName, 'refuse');
+  else if (names.length > 0)
+    warnings.expect('settings', `any run-time change to ${namesSummary}`, 'warn');
   return settings.map(({ name, value, isVital }) => ({ name, value, ...(isVital && { isVital }) }));
 }
 
 /** The destination's part. Throws `ERR_DWCP_INCOMPATIBLE` if a vital setting stays different. */
-export async function adoptSettings(
+export async function applySourceSettings(
   qmp: QmpClient,
   sourceSettings: SourceSettings,
   warnings: WarningCollector,
-  before: QmpClient,
+  qmpSnapshot: QmpClient,
 ): Promise<void> {
-  let differences = differencesBetween(sourceSettings, await readSettings(before));
+  let differences = differencesBetween(sourceSettings, await readSettings(qmpSnapshot));
   // Unset all first, because two devices cannot have the same boot index even for a moment.
   const commands = [
-    ...differences.flatMap(({ own }) =>
-      own?.unset === undefined ? [] : (own.set?.(own.unset) ?? []),
+    ...differences.flatMap(({ localSetting }) =>
+      localSetting?.unset === undefined ? [] : (localSetting.set?.(localSetting.unset) ?? []),
     ),
-    ...differences.flatMap(({ own, wanted }) => own?.set?.(wanted) ?? []),
+    ...differences.flatMap(
+      ({ localSetting, sourceValue }) => localSetting?.set?.(sourceValue) ?? [],
+    ),
   ];
   // What QEMU refuses shows as a difference.
   for (const { command, args } of commands) await qmp.ask(command, args).catch(() => {});
   if (commands.length > 0)
     differences = differencesBetween(sourceSettings, await readSettings(qmp));
-  for (const { name, wanted, own, isVital } of differences) {
-    const localValueText = own === undefined ? 'missing' : textOf(own.value);
-    const what = `${name} is ${textOf(wanted)} at the source and ${localValueText} at the destination`;
+  for (const { name, sourceValue, localSetting, isVital } of differences) {
+    const localValueText =
+      localSetting === undefined ? 'missing' : formatSettingValue(localSetting.value);
+    const what = `${name} is ${formatSettingValue(sourceValue)} at the source and ${localValueText} at the destination`;
     if (isVital) {
       throw new DwcpError('ERR_DWCP_INCOMPATIBLE', `the VM would not arrive as it is: ${what}`, {
         hint: 'Undo that change at the source, or restart the VM with it on its command line.',
@@ -105,8 +111,8 @@ export async function adoptSettings(
 
 interface Difference {
   readonly name: string;
-  readonly wanted: unknown;
-  readonly own: Setting | undefined;
+  readonly sourceValue: unknown;
+  readonly localSetting: Setting | undefined;
   readonly isVital: boolean;
 }
 
@@ -122,17 +128,19 @@ function differencesBetween(
   return [...sourceSettings, ...localOnlySettings.map((own) => ({ ...own, value: own.unset }))]
     .map(({ name, value, isVital = false }) => ({
       name,
-      wanted: value,
-      own: localSettings.get(name),
+      sourceValue: value,
+      localSetting: localSettings.get(name),
       isVital,
     }))
-    .filter(({ wanted, own }) => !isDeepStrictEqual(wanted, own?.value));
+    .filter(
+      ({ sourceValue, localSetting }) => !isDeepStrictEqual(sourceValue, localSetting?.value),
+    );
 }
 
-export function isSet({ value, unset }: Setting): boolean {
+export function differsFromUnset({ value, unset }: Setting): boolean {
   return !isDeepStrictEqual(value, unset);
 }
 
-function textOf(value: unknown): string {
+function formatSettingValue(value: unknown): string {
   return typeof value === 'string' ? value : JSON.stringify(value);
 }

@@ -9,8 +9,8 @@ export interface UserNetwork {
   readonly forwards: readonly string[];
 }
 
-const ROW = /^ +(TCP|UDP)\[HOST_FORWARD\] +\d+ +(\S+) +(\d+) +(\S+) +(\d+)/gm;
-const FORWARD = /^(\w*):([^:]*):(\d+)-([^:]*):(\d+)$/;
+const FORWARD_ROW_PATTERN = /^ +(TCP|UDP)\[HOST_FORWARD\] +\d+ +(\S+) +(\d+) +(\S+) +(\d+)/gm;
+const FORWARD_SPEC_PATTERN = /^(\w*):([^:]*):(\d+)-([^:]*):(\d+)$/;
 const NETWORK_OPTIONS: ReadonlySet<string> = new Set(['netdev', 'nic', 'net']);
 
 /** In the order of their creation. Parses the human monitor's text, because QMP has no such query. */
@@ -19,30 +19,38 @@ export async function readUserNetworks(qmp: QmpClient): Promise<readonly UserNet
   return text.split(/^(?=(?:Hub|VLAN) -?\d+ \()/m).flatMap((part) => {
     const name = /^\w+ -?\d+ \((.+)\):/.exec(part)?.[1];
     if (name === undefined) return [];
-    const forwards = [...part.matchAll(ROW)].map(([, protocol = '', host, port, guest, to]) => {
-      return `${protocol.toLowerCase()}:${host === '*' ? '' : host}:${port}-${guest}:${to}`;
-    });
+    const forwards = [...part.matchAll(FORWARD_ROW_PATTERN)].map(
+      ([, protocol = '', host, port, guest, guestPort]) => {
+        return `${protocol.toLowerCase()}:${host === '*' ? '' : host}:${port}-${guest}:${guestPort}`;
+      },
+    );
     return [{ id: /^(?:#|__org)/.test(name) ? null : name, forwards: forwards.sort() }];
   });
 }
 
-export function withForwards(
+export function withCurrentForwards(
   options: readonly CommandOption[],
   networks: readonly UserNetwork[],
 ): readonly CommandOption[] {
   const unnamedNetworks = networks.filter(({ id }) => id === null);
-  const isWithout = (option: CommandOption): boolean => userSettings(option)?.get('id') === null;
+  const isUnnamedUserNetwork = (option: CommandOption): boolean =>
+    userNetworkSettings(option)?.get('id') === null;
   // QEMU's default network has no option to which a forward could be added.
-  const isDefault = !options.some(isWithout) && (unnamedNetworks[0]?.forwards.length ?? 0) > 0;
-  const all = isDefault ? [...options, ...DEFAULT_NETWORK] : options;
+  const needsDefaultNetwork =
+    !options.some(isUnnamedUserNetwork) && (unnamedNetworks[0]?.forwards.length ?? 0) > 0;
+  const all = needsDefaultNetwork ? [...options, ...DEFAULT_NETWORK] : options;
   // QEMU creates the networks of `-nic` before those of `-net`.
-  const turns = all.filter(isWithout).sort((a, b) => b.name.localeCompare(a.name));
+  const unnamedInCreationOrder = all
+    .filter(isUnnamedUserNetwork)
+    .sort((a, b) => b.name.localeCompare(a.name));
   return all.map((option) => {
-    const settings = userSettings(option);
+    const settings = userNetworkSettings(option);
     if (settings === null) return option;
     const id = settings.get('id');
     const network =
-      id === null ? unnamedNetworks[turns.indexOf(option)] : networks.find((n) => n.id === id);
+      id === null
+        ? unnamedNetworks[unnamedInCreationOrder.indexOf(option)]
+        : networks.find((n) => n.id === id);
     if (network === undefined) return option;
     const value = valueWithForwards(option.value ?? '', network.forwards);
     return value === null ? option : { ...option, value };
@@ -55,7 +63,7 @@ export const DEFAULT_NETWORK: readonly CommandOption[] = [
   { name: 'net', value: 'user' },
 ];
 
-function userSettings({ name, value }: CommandOption): Settings | null {
+function userNetworkSettings({ name, value }: CommandOption): Settings | null {
   const settings = NETWORK_OPTIONS.has(name) ? Settings.read(value ?? '', 'type') : null;
   // `-nic` without a type is a user network.
   return (settings?.get('type') ?? (name === 'nic' ? 'user' : '')) === 'user' ? settings : null;
@@ -66,9 +74,13 @@ function valueWithForwards(value: string, forwards: readonly string[]): string |
   const settings = Settings.read(value, 'type');
   const configured = settings.without((key) => key !== 'hostfwd').texts();
   const unchangedForwards = configured.filter(
-    (one) => !FORWARD.test(one) || forwards.some((now) => matchesForward(one, now)),
+    (one) =>
+      !FORWARD_SPEC_PATTERN.test(one) ||
+      forwards.some((liveForward) => matchesForward(one, liveForward)),
   );
-  const added = forwards.filter((now) => !configured.some((one) => matchesForward(one, now)));
+  const added = forwards.filter(
+    (liveForward) => !configured.some((one) => matchesForward(one, liveForward)),
+  );
   if (unchangedForwards.length === configured.length && added.length === 0) return null;
   const wantedForwards = [...unchangedForwards, ...added];
   if (value.startsWith('{'))
@@ -79,14 +91,14 @@ function valueWithForwards(value: string, forwards: readonly string[]): string |
 }
 
 /** A typed forward may leave the protocol, the guest's address and the host's port to QEMU. */
-function matchesForward(configured: string, now: string): boolean {
-  const [, protocol, host, port, guest, to] = FORWARD.exec(configured) ?? [];
-  const forwardMatch = FORWARD.exec(now) ?? [];
+function matchesForward(configured: string, liveForward: string): boolean {
+  const [, protocol, host, port, guest, guestPort] = FORWARD_SPEC_PATTERN.exec(configured) ?? [];
+  const forwardMatch = FORWARD_SPEC_PATTERN.exec(liveForward) ?? [];
   return (
     (protocol || 'tcp') === forwardMatch[1] &&
     (host === '0.0.0.0' ? '' : host) === forwardMatch[2] &&
     (port === '0' || port === forwardMatch[3]) &&
     (guest === '' || guest === forwardMatch[4]) &&
-    to === forwardMatch[5]
+    guestPort === forwardMatch[5]
   );
 }

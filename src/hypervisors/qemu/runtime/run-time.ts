@@ -8,18 +8,18 @@ import { parseCarriedBitmaps } from '../../../protocols/qemu/source/carried-bitm
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { checkBitmapDisks, chooseBitmaps } from './bitmaps.ts';
-import { readBlocks } from './blocks.ts';
-import { withChardevs } from './chardevs.ts';
-import { adoptSettings, asSourceSettings, describeSettings } from './compare.ts';
-import { withObjects } from './objects.ts';
-import { readUserNetworks, withForwards } from './port-forwards.ts';
+import { checkBitmapDisks, chooseBitmapsToMigrate } from './bitmaps.ts';
+import { queryBlockDevices } from './blocks.ts';
+import { withCurrentChardevs } from './chardevs.ts';
+import { applySourceSettings, asSourceSettings, describeSettings } from './compare.ts';
+import { withCurrentObjects } from './objects.ts';
+import { readUserNetworks, withCurrentForwards } from './port-forwards.ts';
 import type { RunningVm } from './running-vm.ts';
 import { reportUnmigratedFeatures } from './unmigrated-features.ts';
 import { readWatchedState } from './watch.ts';
 import { withWriteCache } from './write-cache.ts';
 
-type Launch = Readonly<Record<string, unknown>>;
+type LaunchData = Readonly<Record<string, unknown>>;
 
 /** `options` has the VM's devices and drives as they are now, and `configured` as they were at first. */
 export async function withRunTimeOptions(
@@ -28,45 +28,45 @@ export async function withRunTimeOptions(
   source: RunningVm,
 ): Promise<readonly CommandOption[]> {
   const [blocks, networks] = await Promise.all([
-    readBlocks(source.qmp),
+    queryBlockDevices(source.qmp),
     readUserNetworks(source.qmp),
   ]);
-  const changed = withForwards(withWriteCache(options, configured, blocks), networks);
+  const updatedOptions = withCurrentForwards(withWriteCache(options, configured, blocks), networks);
   // Objects come first, because they may use chardevs.
-  return withChardevs(await withObjects(changed, source), source);
+  return withCurrentChardevs(await withCurrentObjects(updatedOptions, source), source);
 }
 
 /** The source's additions to the launch data. */
-export async function describeRunTime(
+export async function describeRunTimeState(
   source: RunningVm,
   { vm, args }: { readonly vm: VmDefinition; readonly args: readonly string[] },
   copied: readonly CopiedDisk[],
-): Promise<Launch> {
+): Promise<LaunchData> {
   const { qmp, warnings } = source;
   const options = readCommandLine(args);
-  const merged = vm.drives.flatMap(({ medium }) =>
+  const mergedBackingFiles = vm.drives.flatMap(({ medium }) =>
     copied.some(({ file }) => file === medium?.file) ? (medium?.backingFiles ?? []) : [],
   );
   const [watched, runTime, bitmaps] = await Promise.all([
     readWatchedState(qmp),
     describeSettings(qmp, args, warnings),
-    chooseBitmaps({ qmp, options, copied, merged, warnings }),
+    chooseBitmapsToMigrate({ qmp, options, copied, mergedBackingFiles, warnings }),
     reportUnmigratedFeatures(source, vm.devices, options),
   ]);
   return { watched, runTime, bitmaps };
 }
 
 /**
- * Gives a destination QEMU what `describeRunTime` found. Throws if it cannot take it. `before` may
+ * Gives a destination QEMU what `describeRunTimeState` found. Throws if it cannot take it. `initialQmp` may
  * be a snapshot, and is asked only for the state before any change.
  */
-export async function adoptRunTime(
+export async function adoptRunTimeState(
   qmp: QmpClient,
-  launch: Launch,
+  launch: LaunchData,
   warnings: WarningCollector,
-  before: QmpClient = qmp,
+  initialQmp: QmpClient = qmp,
 ): Promise<void> {
   const sourceSettings = asSourceSettings(launch['runTime']);
-  if (sourceSettings !== null) await adoptSettings(qmp, sourceSettings, warnings, before);
+  if (sourceSettings !== null) await applySourceSettings(qmp, sourceSettings, warnings, initialQmp);
   await checkBitmapDisks(qmp, parseCarriedBitmaps(launch));
 }

@@ -10,16 +10,16 @@ export interface RunningVm {
   /** The directory against which relative paths resolve. */
   readonly workingDirectory: string;
   /** The process's own command line, with the options that do not migrate. */
-  readonly started: readonly CommandOption[];
+  readonly startupOptions: readonly CommandOption[];
   readonly warnings: WarningCollector;
 }
 
 export function runningVm(qmp: QmpClient, pid: number, warnings: WarningCollector): RunningVm {
-  const started = readCommandLine(commandLine(pid).slice(1));
-  return { qmp, pid, workingDirectory: workingDirectoryOf(pid), started, warnings };
+  const startupOptions = readCommandLine(commandLine(pid).slice(1));
+  return { qmp, pid, workingDirectory: workingDirectoryOf(pid), startupOptions, warnings };
 }
 
 /** Whether `name` is the whole value of a setting in any option, also within JSON. */
-export function isMentioned(name: string, options: readonly CommandOption[]): boolean {
+export function isNamedInOptions(name: string, options: readonly CommandOption[]): boolean {
   return options.some(({ value }) => value?.split(/[=,:"\\]/).includes(name));
 }

@@ -4,9 +4,9 @@
  */
 import { command, type QmpCommand } from '../../../protocols/vmm/dialogue.ts';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
-import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
+import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { type Block, driveName, type Node } from './blocks.ts';
+import { driveName, type QmpBlockInfo, type QmpBlockNode } from './blocks.ts';
 import type { QemuObject } from './objects.ts';
 
 export interface Setting {
@@ -21,57 +21,74 @@ export interface Setting {
   readonly set?: (value: unknown) => QmpCommand;
 }
 
-export const IO_LIMIT = 'the I/O limit';
-const RATES = ['bps', 'bps_rd', 'bps_wr', 'iops', 'iops_rd', 'iops_wr'];
-const NO_LIMITS = Object.fromEntries(RATES.map((rate) => [rate, 0]));
-const LIMITS = [...RATES.flatMap((r) => [r, `${r}_max`, `${r}_max_length`]), 'iops_size', 'group'];
-
-const POOL = { 'aio-max-batch': 0, 'thread-pool-min': 0, 'thread-pool-max': 64 };
-/** The properties that `qom-set` can change, with their usual values, by the type of their object. */
-const PROPERTIES: readonly (readonly [RegExp, Readonly<Record<string, unknown>>])[] = [
-  [/^iothread$/, { 'poll-max-ns': 32768, 'poll-grow': 0, 'poll-shrink': 0, ...POOL }],
-  [/^main-loop$/, POOL],
-  [/^memory-backend-/, { merge: true, dump: true }],
-  [/^throttle-group$/, { limits: undefined }],
-  [/^filter-/, { status: 'on', queue: 'all' }],
-  [/^filter-buffer$/, { interval: undefined }],
+export const IO_LIMIT_LABEL = 'the I/O limit';
+const IO_RATE_KEYS = ['bps', 'bps_rd', 'bps_wr', 'iops', 'iops_rd', 'iops_wr'];
+const NO_IO_LIMITS = Object.fromEntries(IO_RATE_KEYS.map((rate) => [rate, 0]));
+const IO_LIMIT_KEYS = [
+  ...IO_RATE_KEYS.flatMap((r) => [r, `${r}_max`, `${r}_max_length`]),
+  'iops_size',
+  'group',
 ];
+
+const THREAD_POOL_DEFAULTS = { 'aio-max-batch': 0, 'thread-pool-min': 0, 'thread-pool-max': 64 };
+/** The properties that `qom-set` can change, with their usual values, by the type of their object. */
+const PROPERTY_DEFAULTS_BY_TYPE: readonly (readonly [RegExp, Readonly<Record<string, unknown>>])[] =
+  [
+    [
+      /^iothread$/,
+      { 'poll-max-ns': 32768, 'poll-grow': 0, 'poll-shrink': 0, ...THREAD_POOL_DEFAULTS },
+    ],
+    [/^main-loop$/, THREAD_POOL_DEFAULTS],
+    [/^memory-backend-/, { merge: true, dump: true }],
+    [/^throttle-group$/, { limits: undefined }],
+    [/^filter-/, { status: 'on', queue: 'all' }],
+    [/^filter-buffer$/, { interval: undefined }],
+  ];
 
 /** Whether the object limits or redirects the VM's I/O. */
 export function isIoLimiterOrFilter({ type }: QemuObject): boolean {
   return /^(?:throttle|filter)-/.test(type);
 }
 
-export function mediumSettings(blocks: readonly Block[]): readonly Setting[] {
+export function mediumSettings(blocks: readonly QmpBlockInfo[]): readonly Setting[] {
   return blocks.flatMap((block) => {
     const { device, qdev, inserted } = block;
     if (inserted === undefined || qdev === undefined) return [];
-    const of = `of drive ${driveName(block)}`;
+    const driveSuffix = `of drive ${driveName(block)}`;
     const target = device === '' ? { id: qdev } : { device };
     const set = (limits: unknown): QmpCommand =>
-      command('block_set_io_throttle', { ...NO_LIMITS, ...pickIoLimits(limits), ...target });
+      command('block_set_io_throttle', { ...NO_IO_LIMITS, ...pickIoLimits(limits), ...target });
     return [
-      { name: `${IO_LIMIT} ${of}`, value: pickIoLimits(inserted), unset: {}, isVital: true, set },
-      { name: `detect-zeroes ${of}`, value: inserted.detect_zeroes, unset: 'off' },
-      { name: `cache.no-flush ${of}`, value: inserted.cache['no-flush'], unset: false },
+      {
+        name: `${IO_LIMIT_LABEL} ${driveSuffix}`,
+        value: pickIoLimits(inserted),
+        unset: {},
+        isVital: true,
+        set,
+      },
+      { name: `detect-zeroes ${driveSuffix}`, value: inserted.detect_zeroes, unset: 'off' },
+      { name: `cache.no-flush ${driveSuffix}`, value: inserted.cache['no-flush'], unset: false },
     ];
   });
 }
 
 function pickIoLimits(values: unknown): object {
-  const pairs = LIMITS.map((key) => [key, (values as Record<string, unknown> | null)?.[key]]);
+  const pairs = IO_LIMIT_KEYS.map((key) => [
+    key,
+    (values as Record<string, unknown> | null)?.[key],
+  ]);
   return Object.fromEntries(pairs.filter(([, value]) => value));
 }
 
 /** A node that QEMU named is known by its drive, or else by its file. */
-export function thresholdSettings(
-  nodes: readonly Node[],
-  blocks: readonly Block[],
+export function writeThresholdSettings(
+  nodes: readonly QmpBlockNode[],
+  blocks: readonly QmpBlockInfo[],
 ): readonly Setting[] {
   return nodes.map(({ 'node-name': node, drv, file, write_threshold: value }) => {
     const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
-    const lower = `node ${node.startsWith('#') ? `${file} (${drv})` : node}`;
-    const name = `the write threshold of ${block ? `drive ${driveName(block)}` : lower}`;
+    const nodeLabel = `node ${node.startsWith('#') ? `${file} (${drv})` : node}`;
+    const name = `the write threshold of ${block ? `drive ${driveName(block)}` : nodeLabel}`;
     const set = (bytes: unknown): QmpCommand =>
       command('block-set-write-threshold', { 'node-name': node, 'write-threshold': bytes });
     return { name, value, unset: 0, set };
@@ -82,17 +99,17 @@ export function objectSettings(
   qmp: QmpClient,
   objects: readonly QemuObject[],
 ): Promise<readonly Setting[]> {
-  const wanted = objects.flatMap((object) => {
+  const propertyQueries = objects.flatMap((object) => {
     const { id, type } = object;
-    const all = PROPERTIES.flatMap(([types, usual]) =>
-      types.test(type) ? Object.entries(usual) : [],
+    const all = PROPERTY_DEFAULTS_BY_TYPE.flatMap(([types, defaultValues]) =>
+      types.test(type) ? Object.entries(defaultValues) : [],
     );
     return all.map(([property, unset]) => {
       const traits = { unset, isVital: isIoLimiterOrFilter(object) };
-      return { path: `/objects/${id}`, owner: `object ${id}`, property, traits };
+      return { path: `/objects/${id}`, ownerLabel: `object ${id}`, property, traits };
     });
   });
-  return readProperties(qmp, wanted);
+  return readProperties(qmp, propertyQueries);
 }
 
 /** QEMU refuses to change any other property of a device that exists, or migrates it itself. */
@@ -100,17 +117,22 @@ export function deviceSettings(
   qmp: QmpClient,
   devices: readonly DeviceDefinition[],
 ): Promise<readonly Setting[]> {
-  const wanted = devices.map(({ path, type }) => {
+  const propertyQueries = devices.map(({ path, type }) => {
     const isBalloon = type.startsWith('virtio-balloon');
     const property = isBalloon ? 'guest-stats-polling-interval' : 'bootindex';
-    return { path, owner: `device ${idOf(path)}`, property, traits: { unset: isBalloon ? 0 : -1 } };
+    return {
+      path,
+      ownerLabel: `device ${deviceIdOf(path)}`,
+      property,
+      traits: { unset: isBalloon ? 0 : -1 },
+    };
   });
-  return readProperties(qmp, wanted);
+  return readProperties(qmp, propertyQueries);
 }
 
-interface Property {
+interface QomPropertyQuery {
   readonly path: string;
-  readonly owner: string;
+  readonly ownerLabel: string;
   readonly property: string;
   readonly traits: Partial<Setting>;
 }
@@ -118,17 +140,22 @@ interface Property {
 /** Skips the properties that an object does not have. */
 async function readProperties(
   qmp: QmpClient,
-  wanted: readonly Property[],
+  propertyQueries: readonly QomPropertyQuery[],
 ): Promise<readonly Setting[]> {
-  const read = async ({ path, owner, property, traits }: Property): Promise<Setting> => ({
-    name: `${property} of ${owner}`,
+  const read = async ({
+    path,
+    ownerLabel,
+    property,
+    traits,
+  }: QomPropertyQuery): Promise<Setting> => ({
+    name: `${property} of ${ownerLabel}`,
     value: await qmp
       .ask('qom-get', { path, property })
       .catch((error) => nullIfRefused(error) ?? undefined),
     set: (value) => command('qom-set', { path, property, value }),
     ...traits,
   });
-  const settings = await Promise.all(wanted.map(read));
+  const settings = await Promise.all(propertyQueries.map(read));
   return settings.filter(({ value }) => value !== undefined);
 }
 
@@ -145,7 +172,7 @@ interface PciBus {
  * The root PCI bus, where QEMU's default devices are. What lies behind a bridge shows only once a
  * guest has numbered the buses.
  */
-export async function slotSettings(qmp: QmpClient): Promise<readonly Setting[]> {
+export async function pciSlotSettings(qmp: QmpClient): Promise<readonly Setting[]> {
   const buses = (await qmp.ask<readonly PciBus[]>('query-pci').catch(nullIfRefused)) ?? [];
   return (buses.find(({ bus }) => bus === 0)?.devices ?? []).map(({ slot, function: fn, id }) => ({
     name: `the device in PCI slot ${slot.toString(16)}.${fn}`,

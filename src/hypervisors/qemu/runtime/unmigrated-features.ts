@@ -2,17 +2,17 @@
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
-import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
+import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
-import { readBlocks, readNodes } from './blocks.ts';
+import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
 import type { RunningVm } from './running-vm.ts';
 
 /** QEMU would migrate these, and attach whatever the destination has at the same address. */
 const HOST_PASSTHROUGH_TYPES = /^(?:usb-host|u2f-passthru|virtio-input-host|input-linux)/;
-const WATCHDOGS = /^(?:i6300esb|ib700|diag288)$/;
+const WATCHDOG_TYPES = /^(?:i6300esb|ib700|diag288)$/;
 /** Debugging aids that belong to one process. */
-const DROPPED_OPTIONS: ReadonlySet<string> = new Set([
+const DROPPED_DEBUG_OPTIONS: ReadonlySet<string> = new Set([
   ...['D', 'd', 'trace', 'gdb', 's', 'plugin', 'semihosting-config'],
 ]);
 
@@ -21,44 +21,47 @@ export async function reportUnmigratedFeatures(
   devices: readonly DeviceDefinition[],
   options: readonly CommandOption[],
 ): Promise<void> {
-  const { qmp, warnings, started } = vm;
+  const { qmp, warnings, startupOptions } = vm;
   const [objects, blocks, nodes, exports] = await Promise.all([
     readObjects(qmp),
-    readBlocks(qmp),
-    readNodes(qmp),
+    queryBlockDevices(qmp),
+    queryBlockNodes(qmp),
     qmp.ask<readonly { readonly id: string; readonly type: string }[]>('query-block-exports'),
   ]);
-  const parts = [...devices.map(({ path, type }) => ({ id: idOf(path), type })), ...objects];
-  const passthroughDevice = parts.find(({ type }) => HOST_PASSTHROUGH_TYPES.test(type));
+  const devicesAndObjects = [
+    ...devices.map(({ path, type }) => ({ id: deviceIdOf(path), type })),
+    ...objects,
+  ];
+  const passthroughDevice = devicesAndObjects.find(({ type }) => HOST_PASSTHROUGH_TYPES.test(type));
   if (passthroughDevice !== undefined) {
     const what = `${passthroughDevice.id} (${passthroughDevice.type}) gives the VM hardware of this host, which cannot move with it`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
       hint: 'Unplug it before the migration, or run this VM under libvirt.',
     });
   }
-  const served = exports.find(({ id }) => !isDwcpName(id));
-  if (served !== undefined) {
-    const what = `QEMU is serving a disk to another program, as ${served.type.toUpperCase()} export "${served.id}", which would end with the migration`;
+  const foreignExport = exports.find(({ id }) => !isDwcpName(id));
+  if (foreignExport !== undefined) {
+    const what = `QEMU is serving a disk to another program, as ${foreignExport.type.toUpperCase()} export "${foreignExport.id}", which would end with the migration`;
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });
   }
-  const knownNames = JSON.stringify([blocks, options]);
+  const blocksAndOptionsJson = JSON.stringify([blocks, options]);
   for (const { drv, file } of nodes) {
     if (
       !/^(?:file|host_device)$/.test(drv) ||
-      knownNames.includes(JSON.stringify(file).slice(1, -1))
+      blocksAndOptionsJson.includes(JSON.stringify(file).slice(1, -1))
     )
       continue;
     warnings.warn(`QEMU has the image ${file} open for no device, and the destination does not`);
   }
-  for (const { id, type } of parts.filter((part) => WATCHDOGS.test(part.type))) {
+  for (const { id, type } of devicesAndObjects.filter((part) => WATCHDOG_TYPES.test(part.type))) {
     warnings.warn(
       `watchdog ${id} (${type}) arrives with the action of the command line: QEMU does not tell whether a monitor has set another`,
     );
   }
-  const dropped = started.filter(
-    (one) => DROPPED_OPTIONS.has(one.name) || isRemoteMonitor(one, started),
+  const dropped = startupOptions.filter(
+    (one) => DROPPED_DEBUG_OPTIONS.has(one.name) || isRemoteMonitor(one, startupOptions),
   );
   for (const { name, value } of dropped)
     warnings.warn(`the destination QEMU runs without -${name}${value === null ? '' : ` ${value}`}`);

@@ -5,66 +5,66 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
-import { childrenOf } from '../../vmm/inventory.ts';
+import { qomChildrenOf } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { type Block, driveName, readBlocks } from './blocks.ts';
-import { isSet } from './compare.ts';
+import { driveName, type QmpBlockInfo, queryBlockDevices } from './blocks.ts';
+import { differsFromUnset } from './compare.ts';
 import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
 import { isIoLimiterOrFilter, mediumSettings, objectSettings } from './settings.ts';
 
 export type WatchedState = Readonly<Record<string, unknown>>;
 
-const USER_NETWORK = 'the user network';
+const USER_NETWORK_KEY = 'the user network';
 
 export function readWatchedState(qmp: QmpClient): Promise<WatchedState> {
-  return buildWatchedState(qmp, readBlocks(qmp), readUserNetworks(qmp));
+  return buildWatchedState(qmp, queryBlockDevices(qmp), readUserNetworks(qmp));
 }
 
 /**
  * The first change, as a phrase for an error. Null if there is none, or nothing was recorded.
  * `blocks` is a query that the caller has sent for its own needs.
  */
-export async function changeSince(
+export async function describeChangeSince(
   before: WatchedState | undefined,
   qmp: QmpClient,
-  blocks: Promise<readonly Block[]>,
+  blocks: Promise<readonly QmpBlockInfo[]>,
 ): Promise<string | null> {
   if (before === undefined) return null;
   // A new user network reaches the guest only through a new NIC, which counts as a change itself.
-  const networks = USER_NETWORK in before ? readUserNetworks(qmp) : Promise.resolve([]);
-  return changeBetween(before, await buildWatchedState(qmp, blocks, networks));
+  const networks = USER_NETWORK_KEY in before ? readUserNetworks(qmp) : Promise.resolve([]);
+  return describeFirstChange(before, await buildWatchedState(qmp, blocks, networks));
 }
 
 async function buildWatchedState(
   qmp: QmpClient,
-  blocksQuery: Promise<readonly Block[]>,
+  blocksQuery: Promise<readonly QmpBlockInfo[]>,
   networksQuery: Promise<readonly UserNetwork[]>,
 ): Promise<WatchedState> {
   const [blocks, networks, objects, chardevs] = await Promise.all([
     blocksQuery,
     networksQuery,
     readObjects(qmp),
-    childrenOf(qmp, '/chardevs'),
+    qomChildrenOf(qmp, '/chardevs'),
   ]);
-  const guards = objects.filter(isIoLimiterOrFilter);
-  const settings = [...mediumSettings(blocks), ...(await objectSettings(qmp, guards))];
+  const limitersAndFilters = objects.filter(isIoLimiterOrFilter);
+  const settings = [...mediumSettings(blocks), ...(await objectSettings(qmp, limitersAndFilters))];
   const bitmaps = blocks.flatMap((block) =>
     (block.inserted?.['dirty-bitmaps'] ?? []).flatMap(({ name }) =>
       name === undefined || isDwcpName(name) ? [] : [`bitmap ${name} of drive ${driveName(block)}`],
     ),
   );
   return Object.fromEntries([
-    ...settings.filter(isSet).map(({ name, value }) => [name, value]),
+    ...settings.filter(differsFromUnset).map(({ name, value }) => [name, value]),
     ...bitmaps.map((name) => [name, true]),
     ...objects.map(({ id, type }) => [`object ${id}`, type]),
     ...chardevs.map(({ path, type }) => [`chardev ${path.split('/').at(-1)}`, type]),
-    ...networks.map(() => [USER_NETWORK, true]),
+    ...networks.map(() => [USER_NETWORK_KEY, true]),
     ...networks.flatMap(({ forwards }) => forwards.map((one) => [`port forward ${one}`, true])),
   ]);
 }
 
-function changeBetween(before: WatchedState, now: WatchedState): string | null {
+function describeFirstChange(before: WatchedState, now: WatchedState): string | null {
   // QEMU drops a persistent bitmap at the switchover, once it has stored it in its image.
   const names = Object.keys({ ...before, ...now }).filter(
     (each) => each in now || !each.startsWith('bitmap '),

@@ -2,15 +2,15 @@
 import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { DedicatedConnection, DedicatedConnections } from '../../../ports/transport.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { DESCRIPTOR_NAME, type LinkState } from '../../../protocols/vmm/source/dedicated.ts';
+import { type LinkState, STREAM_FD_NAME } from '../../../protocols/vmm/source/dedicated.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 
 export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkState {
   const policy = link.codecPolicy();
   return {
-    isRaw: policy.kind === 'raw',
-    isLimited: (maxBandwidth?.() ?? 0) > 0,
+    sendsUnencodedPages: policy.kind === 'raw',
+    hasBandwidthLimit: (maxBandwidth?.() ?? 0) > 0,
     encodesForLimit: policy.kind === 'adaptive' && policy.reason === 'limit',
   };
 }
@@ -25,7 +25,7 @@ export function* connectQemu(
   try {
     const connection = yield* call<DedicatedConnection>((done) => connections.open(ticket, done));
     opened = connection;
-    yield* call((done) => process.giveConnection(DESCRIPTOR_NAME, connection, done));
+    yield* call((done) => process.giveConnection(STREAM_FD_NAME, connection, done));
     return succeeded(connection);
   } catch (error) {
     opened?.close();

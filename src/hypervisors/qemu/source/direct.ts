@@ -21,7 +21,7 @@ import {
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, type DwcpError, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
-import { passThrough } from '../../vmm/carrier.ts';
+import { passThroughCarrier } from '../../vmm/carrier.ts';
 import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
@@ -29,7 +29,7 @@ export class DirectOutgoing implements OutgoingMigration {
   readonly #dependencies: SourceDependencies;
   readonly #ram: TrackedRam;
   readonly #rounds: PageRounds;
-  readonly #devices: Carrier;
+  readonly #deviceStateCarrier: Carrier;
   readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
 
   /**
@@ -37,11 +37,12 @@ export class DirectOutgoing implements OutgoingMigration {
    * the destination's memory is all zeros, so pages that the VM never touched are not sent.
    */
   constructor(
-    dependencies: SourceDependencies & Pick<DirectOptions, 'mayNest'>,
+    dependencies: SourceDependencies & Pick<DirectOptions, 'mayRunNestedGuest'>,
     ram: TrackedRam,
     isPeerEmpty: boolean,
   ) {
-    const { vm, options, socketPath, isPausedByOperator, hasDisks, mayNest } = dependencies;
+    const { vm, options, socketPath, isPausedByOperator, hasDisks, mayRunNestedGuest } =
+      dependencies;
     const { transferId, epoch, digestKey, link, profile } = options;
     const { host } = vm.memory;
     const guestName = vm.description.name;
@@ -55,16 +56,21 @@ export class DirectOutgoing implements OutgoingMigration {
       { ...transfer, digestKey, transferId: pagesTransferId(transferId) },
     );
     try {
-      const devices = { ...transfer, transferId, listenPath: socketPath, onWritten: () => {} };
-      this.#devices = passThrough(devices, (run) => host.later(run));
+      const carrierOptions = {
+        ...transfer,
+        transferId,
+        listenPath: socketPath,
+        onWritten: () => {},
+      };
+      this.#deviceStateCarrier = passThroughCarrier(carrierOptions, (run) => host.later(run));
     } catch (error) {
       this.#rounds.close();
       throw error;
     }
     const machine = new DirectSource(guestName, isPausedByOperator, {
       socketPath,
-      hasDisks,
-      mayNest,
+      copiesDisks: hasDisks,
+      mayRunNestedGuest,
     });
     this.#runner = new SourceRunner(dependencies, machine, (effect) => this.#perform(effect));
   }
@@ -87,7 +93,7 @@ export class DirectOutgoing implements OutgoingMigration {
 
   progress(): TransferProgress {
     const pages = this.#rounds.progress();
-    return { ...pages, wireBytes: pages.wireBytes + this.#devices.counters().wireBytes };
+    return { ...pages, wireBytes: pages.wireBytes + this.#deviceStateCarrier.counters().wireBytes };
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
@@ -123,11 +129,11 @@ export class DirectOutgoing implements OutgoingMigration {
     if (this.#runner.isClosed) return;
     this.#runner.close();
     this.#rounds.close();
-    this.#devices.close();
+    this.#deviceStateCarrier.close();
   }
 
   writeReturn(bytes: Uint8Array): void {
-    if (!this.#runner.isClosed) this.#devices.writeReturn(bytes);
+    if (!this.#runner.isClosed) this.#deviceStateCarrier.writeReturn(bytes);
   }
 
   #perform(effect: DirectEffect): void {

@@ -9,11 +9,11 @@ import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { MemoryDigests, TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
   type CarriedBitmaps,
-  carryBitmaps,
+  enableBitmapMigration,
   parseCarriedBitmaps,
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { runCommand } from '../../../protocols/vmm/dialogue.ts';
-import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { needsSwitchoverAck } from '../../../protocols/vmm/settings.ts';
 import {
   awaitsSwitchover,
@@ -29,9 +29,9 @@ import {
   prepareStream,
 } from '../../../protocols/vmm/source/prepare.ts';
 import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
-import { isLive, refusalOfRunState, statusOf } from '../../../protocols/vmm/status.ts';
+import { isLive, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { begin, call, runSteps, type Steps } from '../../../util/steps.ts';
+import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
 import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
 import { connectQemu, linkState } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
@@ -42,10 +42,13 @@ import { StreamOutgoing } from './stream.ts';
  * The results of the VM's last inspection that decide whether dwcp can copy its RAM directly,
  * bypassing QEMU's migration stream.
  */
-export type FoundDataPath = Pick<DataPathFacts, 'obstacle' | 'isFlagOn'>;
+export type InspectedDataPathFacts = Pick<
+  DataPathFacts,
+  'directPathObstacle' | 'isDirectMemoryFlagOn'
+>;
 
 /** What is known of the VM when its migration opens. */
-export interface FoundSource extends FoundDataPath {
+export interface InspectedSource extends InspectedDataPathFacts {
   /** QEMU's migration settings before this migration changes them. */
   readonly settings: MigrationSettings;
 }
@@ -54,15 +57,15 @@ interface OpenContext
   extends Pick<SourceDependencies, 'vm' | 'options' | 'hasDisks' | 'stopDeduplication'> {
   readonly settings: MigrationSettings;
   /** QEMU can be asked to leave the time of the switchover to dwcp. */
-  readonly canWait: boolean;
+  readonly canDeferSwitchover: boolean;
 }
 
 export function* openOutgoing(
   vm: SourceVm,
-  foundSource: FoundSource,
+  inspectedSource: InspectedSource,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
-  const memory = openMemory(vm, foundSource, options);
+  const memory = openMemoryTransfer(vm, inspectedSource, options);
   if (!hasDisks(options)) return yield* memory;
   // Check now that the VM's devices and drives are still as described to the destination. Otherwise
   // a change would be noticed only after the disk copy, which may take hours.
@@ -76,41 +79,45 @@ function hasDisks({ disks = [] }: OutgoingOptions): boolean {
 }
 
 /** A destination that has not confirmed the bitmaps has not checked that it can take them. */
-function bitmapsOf({ launch, honoured = [] }: OutgoingOptions): readonly CarriedBitmaps[] {
+function confirmedBitmapsOf({ launch, honoured = [] }: OutgoingOptions): readonly CarriedBitmaps[] {
   return honoured.includes('bitmaps') ? parseCarriedBitmaps(launch) : [];
 }
 
-function* openMemory(
+function* openMemoryTransfer(
   vm: SourceVm,
-  { settings, ...foundSource }: FoundSource,
+  { settings, ...inspectedSource }: InspectedSource,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
   const { mayPostcopy = false } = options;
   const { name, machine } = vm.description;
-  const offer = readEndpoint(options.endpoint).memory;
-  const noMigration = startDialogueSteps(vm.process, checkNoMigration(name));
+  const offer = decodeQemuEndpoint(options.endpoint).memory;
+  const noMigrationCheck = startDialogueSteps(vm.process, checkNoMigration(name));
   const stopDeduplication = yield* call<() => void>((done) =>
-    vm.memory.shareKeptDisks(options, done),
+    vm.memory.referenceSharedDisks(options, done),
   );
   try {
-    yield* noMigration;
+    yield* noMigrationCheck;
     const capabilities = Object.keys(settings.capabilities);
     const args = vm.inspector.commandLine();
     const { dedicated = null } = options.link;
-    const known = {
+    const dataPathFacts = {
       offer,
       ...linkState(options),
       isPlainTcp: dedicated !== null,
       isBaseline: options.profile === 'v1',
       copiesDisks: hasDisks(options),
-      hasBitmaps: bitmapsOf(options).length > 0,
+      hasBitmaps: confirmedBitmapsOf(options).length > 0,
       stagingBytes: stagingBytesFor(offer, options.digestKey),
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
-    const choose = (previousFailure: string | null): DataPath =>
-      chooseDataPath({ ...foundSource, mayPostcopy, prepared: { ...known, previousFailure } });
+    const choosePath = (previousFailure: string | null): DataPath =>
+      chooseDataPath({
+        ...inspectedSource,
+        mayPostcopy,
+        prepared: { ...dataPathFacts, previousFailure },
+      });
     const { startOverReason: restartReason } = options;
-    const path = choose(
+    const path = choosePath(
       restartReason === undefined ? null : `the copy started over, because ${restartReason}`,
     );
     const context = {
@@ -119,12 +126,12 @@ function* openMemory(
       settings,
       stopDeduplication,
       hasDisks: hasDisks(options),
-      canWait: known.awaitsSwitchover,
+      canDeferSwitchover: dataPathFacts.awaitsSwitchover,
     };
     if (dedicated !== null && path.ticket !== undefined) {
       const connectOutcome = yield* connectQemu(vm.process, dedicated, path.ticket);
       if (connectOutcome.ok) return yield* openStream(context, path, connectOutcome.value);
-      const fallbackPath = choose(`no dedicated connection: ${connectOutcome.error.message}`);
+      const fallbackPath = choosePath(`no dedicated connection: ${connectOutcome.error.message}`);
       return yield* openStream(context, fallbackPath, null);
     }
     if (path.memory.dataPath === 'stream') return yield* openStream(context, path, null);
@@ -145,14 +152,17 @@ function* openStream(
   const { mayThrottle = false, mayPostcopy = false, digestKey } = context.options;
   try {
     const timesSwitchover = path.route !== 'whole';
-    const features = { timesSwitchover, mayThrottle, mayPostcopy, hasDisks };
+    const features = { controlsSwitchover: timesSwitchover, mayThrottle, mayPostcopy, hasDisks };
     yield* dialogueSteps(process, prepareStream(context.settings, features));
-    yield* dialogueSteps(process, carryBitmaps(bitmapsOf(context.options), false));
+    yield* dialogueSteps(
+      process,
+      enableBitmapMigration(confirmedBitmapsOf(context.options), false),
+    );
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
-    if (context.options.verifies) requireComparable(digests, path);
+    if (context.options.verifies) requireVerifiableRam(digests, path);
     const dependencies = yield* takeControl(
       context,
-      context.canWait && needsSwitchoverAck(features),
+      context.canDeferSwitchover && needsSwitchoverAck(features),
     );
     return new StreamOutgoing(dependencies, path, digests, connection);
   } catch (error) {
@@ -161,7 +171,7 @@ function* openStream(
   }
 }
 
-function requireComparable({ blocks = [] }: MemoryDigests, { route, memory }: DataPath): void {
+function requireVerifiableRam({ blocks = [] }: MemoryDigests, { route, memory }: DataPath): void {
   if (blocks.length === 0 || route === 'pages') return;
   const what = `the RAM of several NUMA nodes cannot be verified in an unparsed stream (${memory.reason})`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate with --verify off.' });
@@ -170,22 +180,22 @@ function requireComparable({ blocks = [] }: MemoryDigests, { route, memory }: Da
 function* openDirect(context: OpenContext, isPeerEmpty: boolean): Steps<DirectOutgoing> {
   const { process, memory, description } = context.vm;
   // No page is tracked before the first round, so the tracker can be set up meanwhile.
-  const tracking = begin<TrackedRam>((done) => memory.trackRam(done));
-  let dependencies: SourceDependencies & { readonly mayNest: boolean };
+  const tracking = startCall<TrackedRam>((done) => memory.trackRam(done));
+  let dependencies: SourceDependencies & { readonly mayRunNestedGuest: boolean };
   try {
-    const nesting = startDialogueSteps(process, checkNestingAtStart(description.name));
+    const nestingCheck = startDialogueSteps(process, checkNestingAtStart(description.name));
     yield* dialogueSteps(process, prepareDirect(context.settings, context.hasDisks));
-    const mayNest = yield* nesting;
-    yield* dialogueSteps(process, carryBitmaps(bitmapsOf(context.options), true));
-    dependencies = { ...(yield* takeControl(context, false)), mayNest };
+    const mayNest = yield* nestingCheck;
+    yield* dialogueSteps(process, enableBitmapMigration(confirmedBitmapsOf(context.options), true));
+    dependencies = { ...(yield* takeControl(context, false)), mayRunNestedGuest: mayNest };
   } catch (error) {
-    yield* closeUnused(tracking);
+    yield* closeUnusedTracking(tracking);
     throw error;
   }
   return new DirectOutgoing(dependencies, yield* tracking, isPeerEmpty);
 }
 
-function* closeUnused(tracking: Steps<TrackedRam>): Steps<void> {
+function* closeUnusedTracking(tracking: Steps<TrackedRam>): Steps<void> {
   try {
     const { tracker, region } = yield* tracking;
     tracker.close();
@@ -200,14 +210,14 @@ function* closeUnused(tracking: Steps<TrackedRam>): Steps<void> {
  * Records whether the operator had already paused the VM, so that a restarted agent resumes only a
  * VM that the migration paused.
  */
-function* takeControl(context: OpenContext, isWaiting: boolean): Steps<SourceDependencies> {
+function* takeControl(context: OpenContext, defersSwitchover: boolean): Steps<SourceDependencies> {
   const { process, files } = context.vm;
-  const status = statusOf(yield* dialogueSteps(process, runCommand('query-status')));
+  const status = runStateOf(yield* dialogueSteps(process, runCommand('query-status')));
   const refusal = refusalOfRunState(context.vm.description.name, status);
   if (refusal !== null) throw refusal;
   const isPausedByOperator = !isLive(status);
   process.recordPauseCause(pauseCauseWhileMigrating(isPausedByOperator));
   const socketPath = files.streamSocket(context.options.transferId);
-  const waitsForPause = isWaiting && status === 'running';
+  const waitsForPause = defersSwitchover && status === 'running';
   return { ...context, socketPath, isPausedByOperator, waitsForPause };
 }

@@ -45,7 +45,7 @@ export interface SourceDependencies {
   readonly stopDeduplication: () => void;
 }
 
-type Close = { readonly type: 'close' };
+type CloseInput = { readonly type: 'close' };
 
 const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>([
   ...(['done', 'fail', 'note', 'checkUnchanged'] as const),
@@ -53,21 +53,21 @@ const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>
 
 export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> {
   readonly #dependencies: SourceDependencies;
-  readonly #runner: MachineRunner<Tag, Input | Close, Effect | SourceEffect<Tag>>;
-  readonly #pending = new PendingRequests();
+  readonly #runner: MachineRunner<Tag, Input | CloseInput, Effect | SourceEffect<Tag>>;
+  readonly #pendingRequests = new PendingRequests();
   #isClosed = false;
 
   constructor(
     dependencies: SourceDependencies,
     machine: Machine<
-      Input | Close | ProcessInput<Tag>,
+      Input | CloseInput | ProcessInput<Tag>,
       Effect | SourceEffect<Tag> | ProcessEffect<Tag>
     >,
-    performOwn: (effect: Effect) => void,
+    performPathEffect: (effect: Effect) => void,
   ) {
     const { process, clock } = dependencies.vm;
     const perform = (effect: Effect | SourceEffect<Tag>): void =>
-      isCommon<Tag>(effect) ? this.#perform(effect) : performOwn(effect);
+      isCommonEffect<Tag>(effect) ? this.#perform(effect) : performPathEffect(effect);
     this.#dependencies = dependencies;
     this.#runner = new MachineRunner({ machine, process, clock, perform });
     this.#runner.listen();
@@ -86,7 +86,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
    * each type may be pending.
    */
   request<T>(input: Input & { readonly type: Request }, done: Completion<T>): void {
-    this.#pending.add(input.type, done);
+    this.#pendingRequests.add(input.type, done);
     if (this.#isClosed) this.#cancelPending();
     else this.#runner.send(input);
   }
@@ -109,14 +109,14 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
 
   #cancelPending(): void {
     const { memory, description } = this.#dependencies.vm;
-    this.#pending.cancel(description.name, memory.host);
+    this.#pendingRequests.cancel(description.name, memory.host);
   }
 
   #perform(effect: SourceEffect<Tag>): void {
     const { vm, options } = this.#dependencies;
     switch (effect.type) {
       case 'done':
-        return this.#pending.take(effect.request)?.(effect.outcome);
+        return this.#pendingRequests.take(effect.request)?.(effect.outcome);
       case 'fail':
         return options.onFailure(effect.error);
       case 'note':
@@ -127,6 +127,6 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
   }
 }
 
-function isCommon<Tag>(effect: { readonly type: string }): effect is SourceEffect<Tag> {
+function isCommonEffect<Tag>(effect: { readonly type: string }): effect is SourceEffect<Tag> {
   return COMMON_EFFECTS.has(effect.type);
 }

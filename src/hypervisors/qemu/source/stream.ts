@@ -24,7 +24,7 @@ import { isStartOver } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
-import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../../vmm/carrier.ts';
+import { dedicatedCarrier, POSTCOPY_WINDOW_BYTES, passThroughCarrier } from '../../vmm/carrier.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
 import { linkState } from './dedicated.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
@@ -49,13 +49,13 @@ export class StreamOutgoing implements OutgoingMigration {
     const { vm, socketPath, isPausedByOperator, waitsForPause } = dependencies;
     this.memory = memory;
     this.comparesBefore = route !== 'pages';
-    this.uncompared = digests.uncompared;
+    this.uncompared = digests.coverageWarning;
     this.#dependencies = dependencies;
     this.#digests = digests;
     this.#connection = connection;
     this.#carrier = this.#openCarrier(route, stagingBytes);
-    const rounds = { socketPath, route, waitsForPause };
-    this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
+    const machineOptions = { socketPath, route, waitsForPause };
+    this.#machine = new StreamSource(vm.description.name, isPausedByOperator, machineOptions);
     this.#runner = new SourceRunner(dependencies, this.#machine, (effect) => this.#perform(effect));
     this.#runner.send({ type: 'opened' });
   }
@@ -151,7 +151,7 @@ export class StreamOutgoing implements OutgoingMigration {
   #openCarrier(route: StreamRoute, stagingBytes: number): Carrier {
     const { vm, options, socketPath: listenPath } = this.#dependencies;
     const defer = (run: () => void): void => vm.memory.host.later(run);
-    if (this.#connection !== null) return overConnection(this.#connection, defer);
+    if (this.#connection !== null) return dedicatedCarrier(this.#connection, defer);
     const { link, transferId, epoch, profile, onWritten } = options;
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
@@ -162,7 +162,7 @@ export class StreamOutgoing implements OutgoingMigration {
       return vm.memory.openPageCarrier({ ...carrierOptions, ramBlocks, stagingBytes }, digestKey);
     }
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
-    return passThrough({ ...carrierOptions, ...window }, defer);
+    return passThroughCarrier({ ...carrierOptions, ...window }, defer);
   }
 
   #perform(effect: CarrierEffect): void {
@@ -175,7 +175,10 @@ export class StreamOutgoing implements OutgoingMigration {
       case 'measure': {
         const { waitingBytes } = carrier.counters();
         const nowUs = this.#dependencies.vm.clock.nowUs();
-        return this.#runner.send({ type: 'measured', measurement: { nowUs, waitingBytes } });
+        return this.#runner.send({
+          type: 'measured',
+          measurement: { nowUs, undeliveredBytes: waitingBytes },
+        });
       }
       case 'checkLink': {
         const sent = this.#connection?.counters();

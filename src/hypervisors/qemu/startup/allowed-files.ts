@@ -3,37 +3,37 @@ import { existsSync } from 'node:fs';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { refusal } from '../../../protocols/vmm/allow-list.ts';
 import {
-  checkFiles,
-  checkImage,
-  checkPath,
+  checkImageLinks,
+  checkPathAllowed,
   type PathPolicy,
   readFileHead,
+  runFileChecks,
 } from '../../vmm/allowed-paths.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { parseNamedFiles } from '../../vmm/disks/contents/named-files.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
-import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
-import { withImages } from '../disks/placed-images.ts';
-import { type NamedPath, namedPaths, plainPath } from '../host-files/named-paths.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
+import { withLocalImagePaths } from '../disks/placed-images.ts';
+import { type NamedPath, pathsInArguments, plainPath } from '../host-files/named-paths.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
-import { monitorPaths } from '../monitors.ts';
+import { monitorLinkPaths } from '../monitors.ts';
 import type { QemuHost } from './destination.ts';
 
 type Host = Pick<QemuHost, 'dataDir' | 'qemu'>;
 
-const KEY = 'qemu.allow.paths';
+const ALLOW_PATHS_CONFIG_KEY = 'qemu.allow.paths';
 const ALWAYS_ALLOWED_PATHS = [
   '/dev/null',
   '/dev/zero',
   '/dev/random',
   '/dev/urandom',
-  RUN_DIRECTORY,
+  RUN_DIRECTORY_PLACEHOLDER,
 ];
-const FIRMWARE = ['/usr/share', '/usr/lib/ipxe'];
+const FIRMWARE_DIRECTORIES = ['/usr/share', '/usr/lib/ipxe'];
 /** In a directory QEMU creates a file of its own. A file below one could be another VM's RAM. */
 const RAM_DIRECTORY = /^\/dev\/(?:shm|hugepages)\/?$/;
-const NETWORK_IMAGE = /^(?:(?:nbd|iscsi|nfs|gluster|https?):\/\/|nbd:(?!unix:)|rbd:)/;
+const NETWORK_IMAGE_URL = /^(?:(?:nbd|iscsi|nfs|gluster|https?):\/\/|nbd:(?!unix:)|rbd:)/;
 /** Formats that can name other files in a header that dwcp does not read, and how QEMU detects them. */
 const LINKING_FORMAT = /^(?:vmdk|qed|qcow)$/;
 const LINKING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
@@ -41,7 +41,7 @@ const LINKING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
 export function checkDefinedFiles(host: Host, vm: string, args: readonly string[]): void {
   if (!host.qemu.allow?.paths) return;
   const directory = process.cwd();
-  checkFiles(vm, () => checkAll(host, vm, directory, namedPaths(args, directory)));
+  runFileChecks(vm, () => checkNamedPaths(host, vm, directory, pathsInArguments(args, directory)));
 }
 
 export function checkArrivingFiles(host: Host, description: GuestDescription): void {
@@ -51,81 +51,99 @@ export function checkArrivingFiles(host: Host, description: GuestDescription): v
   // A copied disk is used at its target. dwcp chooses the default one, so that needs no permission.
   const images = copied.map(({ file, format, target }) => ({
     sourceFile: file,
-    file: target ?? `${RUN_DIRECTORY}/image`,
+    file: target ?? `${RUN_DIRECTORY_PLACEHOLDER}/image`,
     format,
     isDevice: false,
     limitBytes: null,
     backingFiles: [],
   }));
   const parameters = readDestinationParameters(
-    images.length === 0 ? launch : withImages(launch, images),
+    images.length === 0 ? launch : withLocalImagePaths(launch, images),
   );
   const directory = existsSync(parameters.workingDirectory)
     ? parameters.workingDirectory
     : process.cwd();
-  const written = [
+  const writtenPaths = [
     ...[...images, ...shared].map(({ file }) => file),
-    ...monitorPaths(parameters.monitors),
+    ...monitorLinkPaths(parameters.monitors),
     ...[parameters.pidFile, parameters.tpm?.statePath, parameters.confinement.root].flatMap(
       (path) => path ?? [],
     ),
   ];
   // These are compared with the source's, and used in place of a copy.
-  const read = [
+  const readOnlyFiles = [
     ...parseNamedFiles(launch),
     ...copied.flatMap(({ bases }) => bases),
     ...copied.filter(({ likeness }) => likeness !== null),
   ].filter(({ file }) => existsSync(file));
-  checkFiles(vm, () =>
-    checkAll(host, vm, directory, [
-      ...namedPaths(parameters.args, directory),
-      ...written.map(plainPath),
-      ...read.map(({ file }) => ({ ...plainPath(file), isReadOnly: true })),
+  runFileChecks(vm, () =>
+    checkNamedPaths(host, vm, directory, [
+      ...pathsInArguments(parameters.args, directory),
+      ...writtenPaths.map(plainPath),
+      ...readOnlyFiles.map(({ file }) => ({ ...plainPath(file), isReadOnly: true })),
     ]),
   );
 }
 
-function checkAll(
+function checkNamedPaths(
   { dataDir, qemu }: Host,
   vm: string,
   directory: string,
   paths: readonly NamedPath[],
 ): void {
-  const writable = [
+  const writableDirectories = [
     ...(qemu.allow?.paths ?? []),
     ...ALWAYS_ALLOWED_PATHS,
     new ImageRecords(dataDir).directoryOf(vm),
   ];
-  const ownFirmware = readCommandLine(qemu.args).flatMap(
+  const configuredFirmwareDirs = readCommandLine(qemu.args).flatMap(
     ({ name, value }) => (name === 'L' && value) || [],
   );
-  const readable = [...writable, ...FIRMWARE, ...ownFirmware];
+  const readableDirectories = [
+    ...writableDirectories,
+    ...FIRMWARE_DIRECTORIES,
+    ...configuredFirmwareDirs,
+  ];
   for (const path of paths) {
-    const directories = path.isReadOnly ? readable : writable;
-    checkOne(path, directory, { vm, key: KEY, directories, override: `remove ${KEY}` });
+    const directories = path.isReadOnly ? readableDirectories : writableDirectories;
+    checkNamedPath(path, directory, {
+      vm,
+      settingKey: ALLOW_PATHS_CONFIG_KEY,
+      directories,
+      overrideHint: `remove ${ALLOW_PATHS_CONFIG_KEY}`,
+    });
   }
 }
 
-function checkOne({ name, use, drivers }: NamedPath, directory: string, policy: PathPolicy): void {
-  const absolute = (path: string): string =>
-    path.startsWith('/') || path.startsWith(RUN_DIRECTORY)
+function checkNamedPath(
+  { name, use, drivers }: NamedPath,
+  directory: string,
+  policy: PathPolicy,
+): void {
+  const toAbsolute = (path: string): string =>
+    path.startsWith('/') || path.startsWith(RUN_DIRECTORY_PLACEHOLDER)
       ? path
       : `${directory.replace(/\/$/, '')}/${path}`;
-  const uncheckable = (): Error =>
-    refusal(policy.vm, `the image ${name} of a kind that can lead to other files`, policy.override);
+  const uncheckableImageError = (): Error =>
+    refusal(
+      policy.vm,
+      `the image ${name} of a kind that can lead to other files`,
+      policy.overrideHint,
+    );
   if (use === 'ram' && RAM_DIRECTORY.test(name)) return;
-  if (use !== 'image') return checkPath(absolute(name), policy);
-  if (NETWORK_IMAGE.test(name)) {
+  if (use !== 'image') return checkPathAllowed(toAbsolute(name), policy);
+  if (NETWORK_IMAGE_URL.test(name)) {
     const files = name.matchAll(/:(?:conf|\w*(?:file|keyring|socket|dir))=([^:]+)/g);
-    for (const [, file = ''] of files) checkPath(absolute(file), policy);
+    for (const [, file = ''] of files) checkPathAllowed(toAbsolute(file), policy);
     return;
   }
   if (/^[^/]*:/.test(name) || drivers.some((each) => LINKING_FORMAT.test(each)))
-    throw uncheckable();
-  const path = absolute(name);
-  checkPath(path, policy);
+    throw uncheckableImageError();
+  const path = toAbsolute(name);
+  checkPathAllowed(path, policy);
   // A raw image starts with whatever its guest wrote there.
   if (drivers.includes('raw') && !drivers.includes('qcow2')) return;
-  if (LINKING_HEADER.test(Buffer.from(readFileHead(path)).toString('latin1'))) throw uncheckable();
-  checkImage(path, policy, true);
+  if (LINKING_HEADER.test(Buffer.from(readFileHead(path)).toString('latin1')))
+    throw uncheckableImageError();
+  checkImageLinks(path, policy, true);
 }

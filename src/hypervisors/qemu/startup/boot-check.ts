@@ -10,10 +10,10 @@ import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-l
 import { requireNeeds } from '../../vmm/host/needs.ts';
 import { admitAccount } from '../confinement/admission.ts';
 import { resolveConfinement } from '../confinement/confinement.ts';
-import { checkOwners } from '../disks/confined-images.ts';
+import { checkImageOwners } from '../disks/confined-images.ts';
 import { refuseStaleArguments } from '../disks/images/stale.ts';
-import { trialArguments } from '../host-files/trial-options.ts';
-import { definedTaps } from '../network/defined-taps.ts';
+import { dryRunArguments } from '../host-files/trial-options.ts';
+import { parseDefinedTaps } from '../network/defined-taps.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import { checkDefinedFiles } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
@@ -22,64 +22,65 @@ import { filesToBoot } from './needed-files.ts';
 
 const TRIAL_TIMEOUT_MS = 10_000;
 const ERROR_TEXT_LENGTH_MAX = 500;
-const QUIT = '{"execute":"qmp_capabilities"}{"execute":"quit"}';
+const QMP_QUIT_SCRIPT = '{"execute":"qmp_capabilities"}{"execute":"quit"}';
 
 /** Throws what a start would fail with. Changes nothing. */
 export async function checkBoot(
   host: Omit<QemuHost, 'directUnderKvm'>,
   vm: string,
-  defined: readonly string[],
+  definedArgs: readonly string[],
 ): Promise<void> {
   const { dataDir, qemu } = host;
-  const { args, attachments } = definedTaps(defined);
+  const { args, attachments } = parseDefinedTaps(definedArgs);
   checkDefinedFiles(host, vm, args);
   await requireNeeds(filesToBoot(args), 'start');
   refuseStaleArguments(dataDir, vm, args);
   const confinement = await resolveConfinement(vm, args);
   await admitAccount(vm, confinement, qemu.allow);
-  if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
+  if (confinement.account !== null) await checkImageOwners(vm, confinement.account, args);
   checkDirectories(vm, { args, confinement }, qemu.allow);
   await new VmNetworks({ ...host, vm, attachments }).check(args);
   checkPortsAndSockets(vm, args);
-  await tryProcessor(qemu, args);
+  await checkCpuAvailable(qemu, args);
 }
 
 /** The TPM's socket is left out, because the start itself launches swtpm. */
 function checkPortsAndSockets(vm: string, args: readonly string[]): void {
-  const tpms = settingsOf(args, ['tpmdev'], 'chardev');
-  const others = readCommandLine(args).filter(
+  const tpmChardevIds = settingValuesOf(args, ['tpmdev'], 'chardev');
+  const nonTpmOptions = readCommandLine(args).filter(
     ({ name, value }) =>
-      name !== 'chardev' || !tpms.includes(Settings.read(value ?? '', 'backend').get('id') ?? ''),
+      name !== 'chardev' ||
+      !tpmChardevIds.includes(Settings.read(value ?? '', 'backend').get('id') ?? ''),
   );
-  trialArguments(vm, writeCommandLine(others), '');
+  dryRunArguments(vm, writeCommandLine(nonTpmOptions), '');
 }
 
 /** Starts a paused QEMU with only the VM's accelerator and CPU. No answer in time proves nothing. */
-async function tryProcessor(qemu: QemuBinary, args: readonly string[]): Promise<void> {
+async function checkCpuAvailable(qemu: QemuBinary, args: readonly string[]): Promise<void> {
   const options = readCommandLine(args);
   const accelerators = [
-    ...settingsOf(args, ['accel'], 'accel', 'accel'),
-    ...settingsOf(args, ['machine', 'M'], 'accel').flatMap((list) => list.split(':')),
+    ...settingValuesOf(args, ['accel'], 'accel', 'accel'),
+    ...settingValuesOf(args, ['machine', 'M'], 'accel').flatMap((list) => list.split(':')),
     ...(options.some(({ name }) => name === 'enable-kvm') ? ['kvm'] : []),
   ];
   const cpu = writeCommandLine(options.filter(({ name }) => name === 'cpu'));
   if (cpu.length === 0 && accelerators.every((name) => name === 'tcg')) return;
-  const trial = [
+  const trialArgs = [
     ...qemu.args,
     ...cpu,
-    ...settingsOf(args, ['machine', 'M'], 'type').flatMap((type) => [
+    ...settingValuesOf(args, ['machine', 'M'], 'type').flatMap((type) => [
       '-machine',
       type.replaceAll(',', ',,'),
     ]),
     ...accelerators.flatMap((name) => ['-accel', name.replaceAll(',', ',,')]),
     ...['-S', '-nodefaults', '-display', 'none', '-qmp', 'stdio'],
   ];
-  const limits = { env: { ...process.env, ...qemu.env }, timeout: TRIAL_TIMEOUT_MS };
+  const execOptions = { env: { ...process.env, ...qemu.env }, timeout: TRIAL_TIMEOUT_MS };
   const errorText = await new Promise<string>((resolve) => {
-    const child = execFile(qemu.binary, trial, limits, (error, _, stderr) =>
+    const child = execFile(qemu.binary, trialArgs, execOptions, (error, _, stderr) =>
       resolve(error?.code === 1 ? stderr.trim() : ''),
     );
-    child.stdin?.on('error', () => {}).write(QUIT);
+    child.stdin?.on('error', () => {}).write(QMP_QUIT_SCRIPT);
   });
   // Other complaints, such as one about firmware, may be due to the options that were left out.
   if (!/cpu|kvm|accel|features/i.test(errorText.split('\n').at(-1)?.replace(/^\S+/, '') ?? ''))
@@ -93,12 +94,12 @@ async function tryProcessor(qemu: QemuBinary, args: readonly string[]): Promise<
   );
 }
 
-function settingsOf(
+function settingValuesOf(
   args: readonly string[],
   names: readonly string[],
   key: string,
-  implied = 'type',
+  impliedKey = 'type',
 ): readonly string[] {
   const options = readCommandLine(args).filter(({ name }) => names.includes(name));
-  return options.flatMap(({ value }) => Settings.read(value ?? '', implied).get(key) ?? []);
+  return options.flatMap(({ value }) => Settings.read(value ?? '', impliedKey).get(key) ?? []);
 }

@@ -8,7 +8,12 @@ import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { Settings } from '../../vmm/command-line.ts';
-import { ACCOUNT_PROGRAM, type Account, idsOf, nameOf } from '../../vmm/host/account.ts';
+import {
+  ACCOUNT_PROGRAM,
+  type Account,
+  effectiveIdsOf,
+  formatNamedId,
+} from '../../vmm/host/account.ts';
 import { launchQemu, type RunningQemu } from '../../vmm/launch.ts';
 import type { Confinement } from '../confinement/confinement.ts';
 import { withoutImageReopening } from '../disks/confined-images.ts';
@@ -22,15 +27,15 @@ export interface ConfinedStart {
   /** Its account is the one that `admitAccount` returned. */
   readonly confinement: Confinement;
   /** The images that the VM writes to. */
-  readonly images: readonly string[];
+  readonly writtenImages: readonly string[];
   readonly mayPostcopy: boolean;
   readonly onProgress?: OnProgress | undefined;
 }
 
 /** Makes QEMU open `/dev/userfaultfd` while it is still root. It keeps that descriptor. */
-const EARLY_USERFAULTFD = ['-global', 'migration.x-postcopy-ram=on'];
+const EARLY_USERFAULTFD_ARGS = ['-global', 'migration.x-postcopy-ram=on'];
 const HELP_TIMEOUT_MS = 20_000;
-const helpTexts = new Map<string, string>();
+const helpTextByBinary = new Map<string, string>();
 
 /** As `launchQemu`. After a rejection, the caller must kill what runs for the run directory. */
 export async function launchConfined(start: ConfinedStart): Promise<RunningQemu> {
@@ -48,16 +53,16 @@ export async function launchConfined(start: ConfinedStart): Promise<RunningQemu>
       onProgress,
     );
   }
-  const all = [
-    ...withoutImageReopening(args, start.images),
-    ...(start.mayPostcopy ? EARLY_USERFAULTFD : []),
+  const confinedArgs = [
+    ...withoutImageReopening(args, start.writtenImages),
+    ...(start.mayPostcopy ? EARLY_USERFAULTFD_ARGS : []),
     ...sandbox,
-    ...privilegeDropArguments(confinement, await helpOf(qemu)),
+    ...privilegeDropArguments(confinement, await readQemuHelp(qemu)),
   ];
   const program = account === null ? qemu : withSupplementaryGroups(qemu, account);
   const started = await launchQemu(
     program,
-    all,
+    confinedArgs,
     runDirectory,
     workingDirectory,
     descriptors,
@@ -86,28 +91,33 @@ export function privilegeDropArguments(
   { account, root }: Confinement,
   help: string,
 ): readonly string[] {
-  const spelled = (former: string, key: string, value: string): readonly string[] =>
-    help.includes(`\n${former} `)
-      ? [former, value]
+  const argsInSupportedSyntax = (
+    legacyOption: string,
+    key: string,
+    value: string,
+  ): readonly string[] =>
+    help.includes(`\n${legacyOption} `)
+      ? [legacyOption, value]
       : ['-run-with', String(Settings.of({ [key]: value }, false))];
   return [
     ...(account === null
       ? []
-      : spelled('-runas', 'user', `${account.user.id}:${account.group.id}`)),
-    ...(root === null ? [] : spelled('-chroot', 'chroot', root)),
+      : argsInSupportedSyntax('-runas', 'user', `${account.user.id}:${account.group.id}`)),
+    ...(root === null ? [] : argsInSupportedSyntax('-chroot', 'chroot', root)),
   ];
 }
 
 /** Empty if QEMU cannot run. Its start then says why. */
-async function helpOf({ binary, env }: QemuBinary): Promise<string> {
-  const cachedHelpText = helpTexts.get(binary);
+async function readQemuHelp({ binary, env }: QemuBinary): Promise<string> {
+  const cachedHelpText = helpTextByBinary.get(binary);
   if (cachedHelpText !== undefined) return cachedHelpText;
   const options = { env: { ...process.env, ...env }, timeout: HELP_TIMEOUT_MS };
   const text = await new Promise<string>((resolve) => {
     execFile(binary, ['-help'], options, (error, stdout) => resolve(error === null ? stdout : ''));
   });
   // An upgrade may remove the former options, but never the current one.
-  if (/^-run-with .*user=/m.test(text) && !text.includes('\n-runas ')) helpTexts.set(binary, text);
+  if (/^-run-with .*user=/m.test(text) && !text.includes('\n-runas '))
+    helpTextByBinary.set(binary, text);
   return text;
 }
 
@@ -117,9 +127,9 @@ function withSupplementaryGroups(qemu: QemuBinary, { groups }: Account): QemuBin
 }
 
 function checkPrivilegesDropped(pid: number, { user, group }: Account): void {
-  const ids = idsOf(pid);
+  const ids = effectiveIdsOf(pid);
   if (ids === null || (ids.uid === user.id && ids.gid === group.id)) return;
-  const what = `QEMU runs as user ${ids.uid} and group ${ids.gid}, instead of ${nameOf(user)} and ${nameOf(group)}`;
+  const what = `QEMU runs as user ${ids.uid} and group ${ids.gid}, instead of ${formatNamedId(user)} and ${formatNamedId(group)}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: "Check that qemu.binary in this host's configuration is QEMU itself, and no wrapper.",
   });

@@ -16,10 +16,14 @@ import { readDefinition, readDrives } from '../../vmm/inventory.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
 import { admitAccount } from '../confinement/admission.ts';
-import { withConsoles } from '../consoles/placement.ts';
-import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-cpu.ts';
+import { withConsolePortsReserved } from '../consoles/placement.ts';
+import {
+  cpuMaskingArguments,
+  refuseDifferentCpuFeatures,
+  refuseLesserCpu,
+} from '../cpu/same-cpu.ts';
 import type { OwnRam } from '../direct/own-ram.ts';
-import { writtenImages } from '../disks/confined-images.ts';
+import { writableImageFiles } from '../disks/confined-images.ts';
 import { refuseStaleDestination } from '../disks/images/stale.ts';
 import { withAppendingOutputs } from '../host-files/created-files.ts';
 import {
@@ -31,15 +35,15 @@ import { monitorArguments } from '../monitors.ts';
 import type { ArgsAndDescriptors } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
-import { adoptRunTime } from '../runtime/run-time.ts';
+import { adoptRunTimeState } from '../runtime/run-time.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
 import {
-  asTrial,
+  asDryRunStart,
   chownMonitorSockets,
-  launchWithNeeds,
   type PlaceableFiles,
+  provisionAndLaunch,
 } from './host-needs.ts';
-import { killAll, type ManagedQemu, manageQemu } from './managed.ts';
+import { killRunProcesses, type ManagedQemu, manageQemu } from './managed.ts';
 import { filesAtCutover } from './needed-files.ts';
 
 export interface QemuHost extends MemoryHost {
@@ -64,7 +68,7 @@ export interface DestinationDependencies extends QemuHost {
 
 /**
  * Launches and checks a destination QEMU. If `start` rejects, a QEMU may still be running, and the
- * caller must kill it with `killAll`.
+ * caller must kill it with `killRunProcesses`.
  */
 export class DestinationQemu {
   readonly #dependencies: DestinationDependencies;
@@ -93,20 +97,21 @@ export class DestinationQemu {
     const { guest, snapshot } = managed;
     const { pid } = guest.reference;
     refuseStaleDestination(dataDir, pid);
-    const [found, blocks, cpu] = await Promise.all([
+    const [actualDefinition, blocks, cpu] = await Promise.all([
       parameters.vm === null ? null : readDefinition(snapshot, workingDirectoryOf(pid)),
       readRamBlocks(snapshot),
       guest.cpu(),
       warnOfOtherFirmware(description.launch, this.#dependencies.warnings),
     ]);
-    if (parameters.vm === null || found === null) checkMachine(description, guest.description);
+    if (parameters.vm === null || actualDefinition === null)
+      checkMachine(description, guest.description);
     else {
-      checkDefinition(name, parameters.vm, found);
-      this.#drives = found.drives;
+      checkDefinition(name, parameters.vm, actualDefinition);
+      this.#drives = actualDefinition.drives;
     }
     if (parameters.cpu !== null && cpu !== null) refuseLesserCpu(name, parameters.cpu, cpu);
     checkRamBlocks(name, parameters.ramBlocks, blocks);
-    await adoptRunTime(
+    await adoptRunTimeState(
       await guest.qmp(),
       description.launch,
       this.#dependencies.warnings,
@@ -114,15 +119,15 @@ export class DestinationQemu {
     );
     if (parameters.cpu === null || cpu === null) return managed;
     if (this.#cpuMaskArgs.length > 0) {
-      refuseOtherCpu(name, parameters.cpu, cpu);
+      refuseDifferentCpuFeatures(name, parameters.cpu, cpu);
       return managed;
     }
     // Only a running QEMU shows which CPU features the guest would get on this host. If some must
     // be hidden to match the source, restart QEMU with arguments that hide them.
-    this.#cpuMaskArgs = maskingArguments(parameters.args, parameters.cpu, cpu);
+    this.#cpuMaskArgs = cpuMaskingArguments(parameters.args, parameters.cpu, cpu);
     if (this.#cpuMaskArgs.length === 0) return managed;
     guest.detach();
-    await killAll(runDirectory, this.#dependencies.onProgress);
+    await killRunProcesses(runDirectory, this.#dependencies.onProgress);
     return this.start();
   }
 
@@ -150,7 +155,10 @@ export class DestinationQemu {
   async tryWithoutQemu(): Promise<readonly string[]> {
     const { description, parameters, warnings } = this.#dependencies;
     const args = await this.#withTpm(parameters.args);
-    return withConsoles({ vm: description.name, args, warnings }, async (placed) => placed);
+    return withConsolePortsReserved(
+      { vm: description.name, args, warnings },
+      async (argsWithConsoles) => argsWithConsoles,
+    );
   }
 
   #withTpm(args: readonly string[]): Promise<readonly string[]> {
@@ -173,39 +181,48 @@ export class DestinationQemu {
     const { qemu, directUnderKvm, runDirectory, description, parameters, ram, files } =
       this.#dependencies;
     const { args, workingDirectory, monitors, sharedDisks } = parameters;
-    const waiting = ['-S', '-incoming', 'defer'];
-    const all = [...ram.args, ...this.#cpuMaskArgs, ...monitorArguments(monitors), ...waiting];
-    const withTpm = await this.#withTpm(all);
+    const incomingArgs = ['-S', '-incoming', 'defer'];
+    const baseArgs = [
+      ...ram.args,
+      ...this.#cpuMaskArgs,
+      ...monitorArguments(monitors),
+      ...incomingArgs,
+    ];
+    const argsWithTpm = await this.#withTpm(baseArgs);
     const networks = new VmNetworks({
       ...this.#dependencies,
       vm: description.name,
       attachments: parameters.taps,
     });
     this.#networks = networks;
-    const launch = (inheritance: ArgsAndDescriptors): Promise<RunningQemu> => {
+    const launch = (argsAndDescriptors: ArgsAndDescriptors): Promise<RunningQemu> => {
       const start = {
         ...parameters,
         vm: description.name,
         qemu,
-        args: withAppendingOutputs(inheritance.args, workingDirectory),
+        args: withAppendingOutputs(argsAndDescriptors.args, workingDirectory),
         runDirectory,
-        descriptors: inheritance.descriptors,
-        images: writtenImages(parameters.vm?.drives ?? []),
+        descriptors: argsAndDescriptors.descriptors,
+        writtenImages: writableImageFiles(parameters.vm?.drives ?? []),
         mayPostcopy: this.#dependencies.mayPostcopy,
-        laterFiles: files.laterFiles,
+        filesCreatedAfterArrival: files.filesCreatedAfterArrival,
         onProgress: this.#dependencies.onProgress,
         warnings: this.#dependencies.warnings,
       };
-      return launchWithNeeds(this.#dependencies.isTrial ? asTrial(start) : start);
+      return provisionAndLaunch(this.#dependencies.isTrial ? asDryRunStart(start) : start);
     };
-    const consoles = { vm: description.name, args: withTpm, warnings: this.#dependencies.warnings };
-    const started = await withConsoles(consoles, (placed) =>
-      networks.launch({ args: placed, descriptors: ram.descriptors }, launch),
+    const consoles = {
+      vm: description.name,
+      args: argsWithTpm,
+      warnings: this.#dependencies.warnings,
+    };
+    const started = await withConsolePortsReserved(consoles, (argsWithConsoles) =>
+      networks.launch({ args: argsWithConsoles, descriptors: ram.descriptors }, launch),
     );
     if (!this.#dependencies.isTrial) chownMonitorSockets(parameters, runDirectory);
-    const declared = { name: description.name, sharedDisks, runDirectory, args, monitors };
+    const declaredFields = { name: description.name, sharedDisks, runDirectory, args, monitors };
     const managed = await manageQemu({
-      ...declared,
+      ...declaredFields,
       pidFile: files.pidFile,
       directUnderKvm,
       qemu,

@@ -1,10 +1,10 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { Target } from '../../../ports/vmm/disk-images.ts';
+import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
-import { readWarnings } from '../../../protocols/migration/warnings.ts';
+import { sanitizeWarnings } from '../../../protocols/migration/warnings.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { memoryShortageError } from '../../free-memory.ts';
 import { awaitOwnLoopTurn } from '../../own-turn.ts';
@@ -13,12 +13,12 @@ import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { requireNeeds } from '../../vmm/host/needs.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
-import { canBeTried } from '../host-files/trial-options.ts';
+import { supportsDryRun } from '../host-files/trial-options.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { checkArrivingFiles } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
-import { killAll } from './managed.ts';
+import { killRunProcesses } from './managed.ts';
 import { filesNeededOnArrival } from './needed-files.ts';
 import { RealSlot } from './slot.ts';
 import { withTrialImages } from './trial-images.ts';
@@ -33,7 +33,7 @@ export async function checkDestination(
   host: QemuHost,
   description: GuestDescription,
   mayPostcopy: boolean,
-  reserved: readonly Target[] = [],
+  reservedTargets: readonly TargetImage[] = [],
 ): Promise<MigrationWarnings | null> {
   await awaitOwnLoopTurn();
   checkArrivingFiles(host, description);
@@ -41,9 +41,9 @@ export async function checkDestination(
   const refusal = memoryShortageError(description.name, ramParts(args, null), host);
   if (refusal !== null) throw refusal;
   await requireNeeds(filesNeededOnArrival(description), 'check');
-  const diskSpace = await checkTargets(host.dataDir, description, reserved);
+  const diskSpace = await checkTargets(host.dataDir, description, reservedTargets);
   const runDirectory = makeRunDirectory(host.dataDir);
-  let opened: RealSlot | null = null;
+  let openedSlot: RealSlot | null = null;
   try {
     const parameters = readDestinationParameters(
       await withTrialImages(host, description, runDirectory),
@@ -57,8 +57,8 @@ export async function checkDestination(
       mayPostcopy,
       isTrial: true,
     });
-    opened = slot;
-    if (!canBeTried(parameters.args)) return await slot.checkWithoutQemu();
+    openedSlot = slot;
+    if (!supportsDryRun(parameters.args)) return await slot.checkWithoutQemu();
     const dataPathOptions = {
       isDirectOffered: slot.isDirectOffered,
       mayPostcopy,
@@ -67,20 +67,23 @@ export async function checkDestination(
     const { guest } = await toPromise<WaitingQemu>((done) =>
       startDestination({ slot, dataPathOptions }, done),
     );
-    if (guest.process.storage.hasCephClient()) await quit(guest.process);
+    if (guest.process.storage.hasCephClient()) await quitQemu(guest.process);
     guest.detach();
-    return diskSpace === null ? slot.remarks : { ...readWarnings(slot.remarks), diskSpace };
+    return diskSpace === null ? slot.warnings : { ...sanitizeWarnings(slot.warnings), diskSpace };
   } finally {
-    opened?.close();
-    await killAll(runDirectory);
+    openedSlot?.close();
+    await killRunProcesses(runDirectory);
     removeRunDirectory(runDirectory);
   }
 }
 
 /** Ceph would wait for a killed client in the switchover of the migration that follows. */
-function quit(qemu: QemuProcess): Promise<unknown> {
+function quitQemu(qemu: QemuProcess): Promise<unknown> {
   qemu.execute('quit', {}, () => {});
-  const exitCondition = { holds: () => !isAlive(qemu.reference), isPossible: () => true };
+  const exitCondition = {
+    isSatisfied: () => !isAlive(qemu.reference),
+    canStillSucceed: () => true,
+  };
   const limit = { timeoutMs: QUIT_TIMEOUT_MS, timeoutMessage: 'QEMU did not quit' };
   return new Promise((resolve) => pollUntil(exitCondition, limit, resolve));
 }

@@ -6,38 +6,38 @@ import { existsSync, statSync } from 'node:fs';
 import { dirname, isAbsolute, resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { type Account, nameOf } from '../../vmm/host/account.ts';
+import { type Account, formatNamedId } from '../../vmm/host/account.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { admitAccount } from '../confinement/admission.ts';
 import type { Confinement } from '../confinement/confinement.ts';
-import { createdFiles } from '../host-files/created-files.ts';
+import { filesCreatedByQemu } from '../host-files/created-files.ts';
 import {
-  canProvide,
   checkDirectory,
   chownToVmUser,
-  isAllowed,
+  createMissingDirectories,
+  existsOrMayBeCreated,
+  isInAllowedDirectory,
   makeSearchable,
-  provideDirectory,
   type SourcePermissions,
 } from '../host-files/directories.ts';
-import { trialArguments } from '../host-files/trial-options.ts';
+import { dryRunArguments } from '../host-files/trial-options.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
-import { monitorPaths, monitorSockets } from '../monitors.ts';
+import { monitorLinkPaths, monitorSocketsByLinkPath } from '../monitors.ts';
 import { type ConfinedStart, launchConfined } from './confined-start.ts';
 
-export interface StartWithNeeds extends ConfinedStart {
+export interface StartWithHostNeeds extends ConfinedStart {
   readonly vm: string;
   readonly permissions: SourcePermissions;
   /** The files that the agent creates once the VM has arrived. */
-  readonly laterFiles: readonly string[];
+  readonly filesCreatedAfterArrival: readonly string[];
   readonly warnings?: WarningCollector;
 }
 
 export interface PlaceableFiles {
   readonly pidFile: string | undefined;
   /** The pid file and the monitors. */
-  readonly laterFiles: readonly string[];
+  readonly filesCreatedAfterArrival: readonly string[];
 }
 
 /**
@@ -51,22 +51,22 @@ export function placeableFiles(
   warnings: WarningCollector,
 ): PlaceableFiles {
   checkDirectories(vm, parameters, allowed);
-  const keep = (file: string, isPlaceable: boolean): boolean => {
+  const keepOrWarn = (file: string, isPlaceable: boolean): boolean => {
     if (!isPlaceable) warnings.warn(`${file} is not created: it is outside qemu.allow.directories`);
     return isPlaceable;
   };
-  const monitors = monitorPaths(parameters.monitors).filter((file) =>
-    keep(file, canProvide(dirname(file), allowed)),
+  const monitors = monitorLinkPaths(parameters.monitors).filter((file) =>
+    keepOrWarn(file, existsOrMayBeCreated(dirname(file), allowed)),
   );
   const pidFile = parameters.pidFile === null ? null : resolve(parameters.pidFile);
-  if (pidFile !== null && keep(pidFile, isAllowed(pidFile, allowed))) {
-    return { pidFile, laterFiles: [...monitors, pidFile] };
+  if (pidFile !== null && keepOrWarn(pidFile, isInAllowedDirectory(pidFile, allowed))) {
+    return { pidFile, filesCreatedAfterArrival: [...monitors, pidFile] };
   }
-  return { pidFile: undefined, laterFiles: monitors };
+  return { pidFile: undefined, filesCreatedAfterArrival: monitors };
 }
 
 /** As `admitAccount`, and warns about the part of the VM's sandbox that dropping to the account costs. */
-export async function admit(
+export async function admitAccountAndWarn(
   vm: string,
   confinement: Confinement,
   allowed: QemuAllowed | undefined,
@@ -75,30 +75,32 @@ export async function admit(
   const account = await admitAccount(vm, confinement, allowed);
   if (account !== null && confinement.deniesElevation) {
     warnings?.warn(
-      `the destination's sandbox lacks elevateprivileges=deny, which would keep QEMU from dropping to user ${nameOf(account.user)}; after that, QEMU has no privilege and can gain none`,
+      `the destination's sandbox lacks elevateprivileges=deny, which would keep QEMU from dropping to user ${formatNamedId(account.user)}; after that, QEMU has no privilege and can gain none`,
     );
   }
   return account;
 }
 
 /** As `launchConfined`, once this host has admitted the VM and created its directories. */
-export async function launchWithNeeds(start: StartWithNeeds): Promise<RunningQemu> {
-  const { vm, qemu, args, workingDirectory, confinement, permissions, laterFiles } = start;
-  const account = await admit(vm, confinement, qemu.allow, start.warnings);
+export async function provisionAndLaunch(start: StartWithHostNeeds): Promise<RunningQemu> {
+  const { vm, qemu, args, workingDirectory, confinement, permissions, filesCreatedAfterArrival } =
+    start;
+  const account = await admitAccountAndWarn(vm, confinement, qemu.allow, start.warnings);
   checkDirectories(vm, start, qemu.allow);
   const owners = { permissions, account };
-  const files = createdFiles(args).map((file) => resolve(workingDirectory, file));
-  const directories = [...files, ...laterFiles].map((file) => dirname(resolve(file)));
+  const files = filesCreatedByQemu(args).map((file) => resolve(workingDirectory, file));
+  const directories = [...files, ...filesCreatedAfterArrival].map((file) => dirname(resolve(file)));
   if (confinement.root !== null) directories.push(resolve(confinement.root));
   for (const directory of directories) {
-    if (canProvide(directory, qemu.allow)) provideDirectory(directory, owners);
+    if (existsOrMayBeCreated(directory, qemu.allow)) createMissingDirectories(directory, owners);
   }
   // QEMU replaces a socket, but a log that exists keeps its owner.
-  const fresh = files.filter((file) => !existsSync(file) || statSync(file).isSocket());
+  const newFiles = files.filter((file) => !existsSync(file) || statSync(file).isSocket());
   const started = await launchConfined({ ...start, confinement: { ...confinement, account } });
-  for (const file of fresh) {
-    const isUsers = statSync(dirname(file), { throwIfNoEntry: false })?.uid === account?.user.id;
-    if (isUsers || isAllowed(file, qemu.allow)) chownToVmUser(file, owners);
+  for (const file of newFiles) {
+    const isInVmUserDirectory =
+      statSync(dirname(file), { throwIfNoEntry: false })?.uid === account?.user.id;
+    if (isInVmUserDirectory || isInAllowedDirectory(file, qemu.allow)) chownToVmUser(file, owners);
   }
   return started;
 }
@@ -110,23 +112,27 @@ export function chownMonitorSockets(parameters: DestinationParameters, runDirect
     confinement: { account },
   } = parameters;
   if (account === null || process.geteuid?.() !== 0) return;
-  for (const [path, socket] of monitorSockets(parameters.monitors, runDirectory)) {
+  for (const [path, socket] of monitorSocketsByLinkPath(parameters.monitors, runDirectory)) {
     if (permissions[path]?.uid !== account.user.id) continue;
-    const above = [runDirectory, dirname(runDirectory), dataDirectoryOf(runDirectory)];
-    for (const directory of above) makeSearchable(directory);
+    const ancestorDirectories = [
+      runDirectory,
+      dirname(runDirectory),
+      dataDirectoryOf(runDirectory),
+    ];
+    for (const directory of ancestorDirectories) makeSearchable(directory);
     chownToVmUser(socket, { permissions, account }, path);
   }
 }
 
 /** The same start for a dry run, which creates nothing outside its run directory. */
-export function asTrial(start: StartWithNeeds): StartWithNeeds {
+export function asDryRunStart(start: StartWithHostNeeds): StartWithHostNeeds {
   const { vm, args, workingDirectory, confinement, runDirectory } = start;
   const root = confinement.root === null ? null : runDirectory;
   return {
     ...start,
-    args: trialArguments(vm, args, workingDirectory),
+    args: dryRunArguments(vm, args, workingDirectory),
     confinement: { ...confinement, root },
-    laterFiles: [],
+    filesCreatedAfterArrival: [],
   };
 }
 
@@ -136,7 +142,7 @@ export function checkDirectories(
   allowed: QemuAllowed | undefined,
 ): void {
   // A relative path needs none: without its directory, QEMU starts in the agent's.
-  for (const file of createdFiles(args).filter(isAbsolute)) {
+  for (const file of filesCreatedByQemu(args).filter(isAbsolute)) {
     checkDirectory(vm, dirname(resolve(file)), allowed);
   }
   if (confinement.root !== null) checkDirectory(vm, resolve(confinement.root), allowed);

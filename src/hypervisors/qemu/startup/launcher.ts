@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { memoryShortageError } from '../../free-memory.ts';
 import { isAlive, kill } from '../../process-control.ts';
@@ -17,7 +17,7 @@ import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { QemuRecords } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
-import { killAll, liveSocketOf } from './managed.ts';
+import { killRunProcesses, liveSocketOf } from './managed.ts';
 import { RealSlot } from './slot.ts';
 
 export class RealLauncher implements QemuLauncher {
@@ -29,7 +29,7 @@ export class RealLauncher implements QemuLauncher {
 
   attach(reference: GuestReference, done: Completion<Guest | null>): void {
     const { dataDir, qemu, directUnderKvm } = this.#host;
-    complete(async () => {
+    completeFromPromise(async () => {
       const found = QemuRecords.in(dataDir).recover(reference, isAlive(reference));
       if (found === null) return null;
       const { run, record } = found;
@@ -86,7 +86,7 @@ export class RealLauncher implements QemuLauncher {
     }
   }
 
-  protect({ socketPath }: GuestReference): void {
+  protectFromOrphanKill({ socketPath }: GuestReference): void {
     attempt(() => QemuRecords.in(this.#host.dataDir).find(socketPath)?.run.protect());
   }
 
@@ -95,8 +95,8 @@ export class RealLauncher implements QemuLauncher {
     return runs.map((run) => ({
       ...run.describe(liveSocketOf(run.directory)),
       destroy: (done) =>
-        complete(async () => {
-          const killed = await killAll(run.directory);
+        completeFromPromise(async () => {
+          const killed = await killRunProcesses(run.directory);
           removeRunDirectory(run.directory);
           return killed > 0 ? join(run.directory, 'qmp') : null;
         }, done),

@@ -10,10 +10,10 @@ import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { identifyProcess, kill, type ProcessIdentity } from '../../process-control.ts';
 import { longPath } from '../../short-path.ts';
-import { processesWith } from '../../vmm/find-process.ts';
+import { pidsWithArgument } from '../../vmm/find-process.ts';
 import { earlyExitError, openQmp, qmpArgument } from '../../vmm/launch.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
+import { memoizingQmpClient } from '../../vmm/qmp-snapshot.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
 import { RealQemuGuest } from '../real/guest.ts';
@@ -46,7 +46,7 @@ export async function manageQemu(options: ManageOptions): Promise<ManagedQemu> {
   const qmp = await openQmp({ path: qmpPath, ...listener }).catch(async (error: unknown) => {
     throw (await earlyExitError(process, runDirectory)) ?? error;
   });
-  const snapshot = snapshotOf(qmp);
+  const snapshot = memoizingQmpClient(qmp);
   const { memoryBytes, machine } = await describeMachine(snapshot).catch((error: unknown) => {
     qmp.close();
     throw error;
@@ -77,22 +77,27 @@ export async function manageQemu(options: ManageOptions): Promise<ManagedQemu> {
 
 /** The QMP socket of the QEMU that was started for this run directory, if that QEMU is alive. */
 export function liveSocketOf(runDirectory: string): string | null {
-  const name = namesOf(runDirectory).find((each) => processesWith(qmpArgument(each)).length > 0);
+  const name = pathAliasesOf(runDirectory).find(
+    (each) => pidsWithArgument(qmpArgument(each)).length > 0,
+  );
   return name === undefined ? null : join(name, 'qmp');
 }
 
-function processesOf(runDirectory: string): readonly number[] {
-  return namesOf(runDirectory).flatMap((name) => processesWith(qmpArgument(name)));
+function qemuPidsOf(runDirectory: string): readonly number[] {
+  return pathAliasesOf(runDirectory).flatMap((name) => pidsWithArgument(qmpArgument(name)));
 }
 
 /** A long path is normally used through a short symlink, but an older release used it as it is. */
-function namesOf(runDirectory: string): readonly string[] {
+function pathAliasesOf(runDirectory: string): readonly string[] {
   return [...new Set([runDirectory, longPath(runDirectory)])];
 }
 
 /** Kills every process started for this run directory, and returns their number. */
-export async function killAll(runDirectory: string, onProgress?: OnProgress): Promise<number> {
-  const processIdentities = processesOf(runDirectory).flatMap((pid) => identifyProcess(pid) ?? []);
+export async function killRunProcesses(
+  runDirectory: string,
+  onProgress?: OnProgress,
+): Promise<number> {
+  const processIdentities = qemuPidsOf(runDirectory).flatMap((pid) => identifyProcess(pid) ?? []);
   await Promise.all(
     processIdentities.map((each) => toPromise<void>((done) => kill(each, done, onProgress))),
   );

@@ -5,12 +5,12 @@ import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
 import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
-import { filesOf, isFirmware, parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
+import { imageChainOf, isFirmware, parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 
-const BOOT_OPTIONS = ['kernel', 'initrd', 'dtb', 'bios'];
+const BOOT_FILE_OPTIONS = ['kernel', 'initrd', 'dtb', 'bios'];
 
 export function filesToBoot(args: readonly string[]): readonly FileNeed[] {
   return readCommandLine(args).flatMap(fileNeedsOf);
@@ -20,11 +20,13 @@ export function filesToBoot(args: readonly string[]): readonly FileNeed[] {
 export function filesNeededOnArrival(description: GuestDescription): readonly FileNeed[] {
   const { launch } = description;
   const copied = readDiskParameters(description).copied.map(({ file }) => imageFile(file));
-  const others = [...copied, ...parseLostFiles(launch)];
+  const excludedPaths = [...copied, ...parseLostFiles(launch)];
   const drives = asDefinition(launch['vm'])?.drives ?? [];
   return drives
-    .flatMap((drive) => need(useOf(drive), drive.medium && imageFile(drive.medium.file)))
-    .filter(({ path }) => !others.includes(path));
+    .flatMap((drive) =>
+      fileNeedIfLocal(fileUseOf(drive), drive.medium && imageFile(drive.medium.file)),
+    )
+    .filter(({ path }) => !excludedPaths.includes(path));
 }
 
 /** `drives` are those of the destination QEMU, which opens them again by name at the switchover. */
@@ -34,14 +36,14 @@ export function filesAtCutover(
 ): readonly FileNeed[] {
   const needs = drives.flatMap((drive) => {
     if (drive.medium === null || isFirmware(drive)) return [];
-    return filesOf(drive.medium, workingDirectoryOf(pid)).flatMap((file) =>
-      need(useOf(drive), file),
+    return imageChainOf(drive.medium, workingDirectoryOf(pid)).flatMap((file) =>
+      fileNeedIfLocal(fileUseOf(drive), file),
     );
   });
-  return needs.map((each) => ({ ...each, openIn: pid }));
+  return needs.map((each) => ({ ...each, openInPid: pid }));
 }
 
-function useOf(drive: DriveDefinition): FileNeed['use'] {
+function fileUseOf(drive: DriveDefinition): FileNeed['use'] {
   if (isFirmware(drive)) return 'file';
   return drive.medium?.isReadOnly ? 'disc' : 'disk';
 }
@@ -49,19 +51,22 @@ function useOf(drive: DriveDefinition): FileNeed['use'] {
 function fileNeedsOf(option: CommandOption): readonly FileNeed[] {
   const { name, value } = option;
   // A multiboot kernel's -initrd lists modules with their arguments.
-  if (BOOT_OPTIONS.includes(name)) return /[ ,]/.test(value ?? '') ? [] : need('file', value);
+  if (BOOT_FILE_OPTIONS.includes(name))
+    return /[ ,]/.test(value ?? '') ? [] : fileNeedIfLocal('file', value);
   if (name === 'object') {
     const object = Settings.read(value ?? '', 'qom-type');
     const isSecret = object.get('qom-type') === 'secret';
-    return isSecret ? need('file', object.get('file')) : need('directory', object.get('dir'));
+    return isSecret
+      ? fileNeedIfLocal('file', object.get('file'))
+      : fileNeedIfLocal('directory', object.get('dir'));
   }
   const drive = (driveSettings(option) ?? nodeSettings(option))?.flat();
   const use = drive?.get('media') === 'cdrom' ? 'disc' : 'disk';
   return (drive?.entries() ?? []).flatMap(([key, file]) =>
-    /^file$|(?:^|\.)filename$/.test(key) ? need(use, imageFile(file)) : [],
+    /^file$|(?:^|\.)filename$/.test(key) ? fileNeedIfLocal(use, imageFile(file)) : [],
   );
 }
 
-function need(use: FileNeed['use'], path: string | null): readonly FileNeed[] {
+function fileNeedIfLocal(use: FileNeed['use'], path: string | null): readonly FileNeed[] {
   return path !== null && /^\/(?!dev\/fdset\/)/.test(path) ? [{ kind: 'file', use, path }] : [];
 }

@@ -10,7 +10,11 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
-import type { DestinationSlot, KeptDisksOffer, LaunchedQemu } from '../../../ports/qemu/launch.ts';
+import type {
+  DestinationSlot,
+  LaunchedQemu,
+  SharedDisksOffer,
+} from '../../../ports/qemu/launch.ts';
 import type { StorageOffer } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
@@ -19,26 +23,30 @@ import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { complete, toPromise } from '../../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { reserveMemory, smallPagesBytes } from '../../free-memory.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
-import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
+import { isPageTouchedBy } from '../../vmm/direct/touched-pages.ts';
 import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { removeRunDirectory } from '../../vmm/run-directory.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
-import { checkRamUntouched, mayFillEarly, onlyAllocates } from '../direct/early-ram.ts';
+import {
+  checkRamUntouched,
+  mayFillRamBeforeStart,
+  onlyPreallocatesRam,
+} from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
-import { trialArguments } from '../host-files/trial-options.ts';
+import { dryRunArguments } from '../host-files/trial-options.ts';
 import {
   type DestinationParameters,
   HONOURED_EXPECTATIONS,
 } from '../launch/destination-parameters.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';
-import { admit, placeableFiles } from './host-needs.ts';
-import { killAll } from './managed.ts';
+import { admitAccountAndWarn, placeableFiles } from './host-needs.ts';
+import { killRunProcesses } from './managed.ts';
 
 export interface SlotDependencies {
   readonly host: QemuHost;
@@ -54,7 +62,7 @@ export interface SlotDependencies {
 export class RealSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
   readonly keepsRam: boolean;
-  readonly mayFillEarly: boolean;
+  readonly mayFillBeforeLaunch: boolean;
   readonly hasFormerRam: boolean;
   readonly #dependencies: SlotDependencies;
   readonly #ram: OwnRam;
@@ -62,8 +70,8 @@ export class RealSlot implements DestinationSlot {
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #currentQemu: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
-  #offer: StorageOffer | null = null;
-  #isMapped = false;
+  #keptDisksOffer: StorageOffer | null = null;
+  #isRamMapped = false;
 
   constructor(dependencies: SlotDependencies) {
     const { host, parameters, former } = dependencies;
@@ -87,28 +95,28 @@ export class RealSlot implements DestinationSlot {
     this.#warnings.honour(dependencies.description.launch, HONOURED_EXPECTATIONS);
     this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRam = ram.isKept;
-    this.mayFillEarly = mayFillEarly(parameters, ram.files);
-    this.hasFormerRam = ram.isTakenOver;
+    this.mayFillBeforeLaunch = mayFillRamBeforeStart(parameters, ram.files);
+    this.hasFormerRam = ram.reusesPreviousRam;
   }
 
-  get remarks(): MigrationWarnings | null {
+  get warnings(): MigrationWarnings | null {
     return this.#warnings.replyFields;
   }
 
   launch(done: Completion<LaunchedQemu>): void {
     const { parameters, runDirectory } = this.#dependencies;
-    complete(async () => {
+    completeFromPromise(async () => {
       // Reserve the VM's memory while QEMU starts. Once the process exists, the host's free memory
       // calculation counts it, and the reservation is released.
-      const release = reserveMemory(smallPagesBytes(ramParts(parameters.args, null)));
-      const { guest, snapshot } = await this.#destination.start().finally(release);
+      const releaseMemory = reserveMemory(smallPagesBytes(ramParts(parameters.args, null)));
+      const { guest, snapshot } = await this.#destination.start().finally(releaseMemory);
       const { pid } = guest.reference;
       const [ram] = await Promise.all([
         findRam(snapshot, pid),
         toPromise<unknown>((saved) => guest.settings.begin(parameters.settings, saved)),
       ]);
       const files = 'files' in ram ? ram.files : [];
-      if (this.#isMapped && this.#currentQemu === null)
+      if (this.#isRamMapped && this.#currentQemu === null)
         await checkRamUntouched(pid, files, this.#ram.files);
       this.#currentQemu = { pid, files };
       this.#allowDisks();
@@ -117,8 +125,9 @@ export class RealSlot implements DestinationSlot {
         streamPath: join(runDirectory, 'in'),
         hasSharedRam: 'files' in ram,
         connectNetworks: (connected) =>
-          complete(() => this.#destination.connectNetworks(), connected),
-        recheck: (checked) => complete(() => this.#destination.recheck(guest), checked),
+          completeFromPromise(() => this.#destination.connectNetworks(), connected),
+        recheckResources: (checked) =>
+          completeFromPromise(() => this.#destination.recheck(guest), checked),
         awaitNetworkHook: (ended) => this.#destination.awaitNetworkHook(guest, ended),
       };
     }, done);
@@ -127,8 +136,13 @@ export class RealSlot implements DestinationSlot {
   /** The dry run of a VM whose QEMU would disturb a server by starting. */
   async checkWithoutQemu(): Promise<MigrationWarnings | null> {
     const { host, description, parameters } = this.#dependencies;
-    await admit(description.name, parameters.confinement, host.qemu.allow, this.#warnings);
-    trialArguments(
+    await admitAccountAndWarn(
+      description.name,
+      parameters.confinement,
+      host.qemu.allow,
+      this.#warnings,
+    );
+    dryRunArguments(
       description.name,
       await this.#destination.tryWithoutQemu(),
       parameters.workingDirectory,
@@ -136,24 +150,27 @@ export class RealSlot implements DestinationSlot {
     this.#warnings.warn(
       'devices, networks and the CPU were not checked, because QEMU would take a device or connect to its server, such as virtiofsd',
     );
-    return this.remarks;
+    return this.warnings;
   }
 
   killAll(done: Completion<void>): void {
-    complete(
+    completeFromPromise(
       async () =>
-        void (await killAll(this.#dependencies.runDirectory, this.#dependencies.onProgress)),
+        void (await killRunProcesses(
+          this.#dependencies.runDirectory,
+          this.#dependencies.onProgress,
+        )),
       done,
     );
   }
 
   mapRam(): DestinationRam {
-    const isNew = this.keepsRam && !this.hasFormerRam && !this.#isMapped;
-    this.#isMapped = true;
+    const isFreshRam = this.keepsRam && !this.hasFormerRam && !this.#isRamMapped;
+    this.#isRamMapped = true;
     return {
       ...destinationRam(this.#currentQemu?.files ?? this.#ram.files),
-      isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
-      isUnwritten: isNew && onlyAllocates(this.#dependencies.parameters),
+      isTouchedByQemu: (page) => isPageTouchedBy(this.#qemu().pid, this.#qemu().files, page),
+      isUnwritten: isFreshRam && onlyPreallocatesRam(this.#dependencies.parameters),
     };
   }
 
@@ -161,15 +178,15 @@ export class RealSlot implements DestinationSlot {
     return new QemuFeeder(options, () => this.#qemu().pid);
   }
 
-  offerKeptDisks(options: IncomingOptions): KeptDisksOffer {
-    this.#offer = offerDisks(options, uncopiedFiles(options.description));
+  offerSharedDisks(options: IncomingOptions): SharedDisksOffer {
+    this.#keptDisksOffer = offerDisks(options, uncopiedFiles(options.description));
     if (this.#currentQemu !== null) this.#allowDisks();
-    return this.#offer;
+    return this.#keptDisksOffer;
   }
 
   /** The source's list of drives proves nothing. This QEMU's own have passed the allow list. */
   #allowDisks(): void {
-    this.#offer?.allow(filesOfDrives(this.#destination.drives));
+    this.#keptDisksOffer?.allow(filesOfDrives(this.#destination.drives));
   }
 
   openDigests(key: DigestKey): RamDigests {
@@ -184,8 +201,8 @@ export class RealSlot implements DestinationSlot {
   destroy(done: Completion<void>): void {
     const { runDirectory } = this.#dependencies;
     this.close();
-    complete(async () => {
-      await killAll(runDirectory);
+    completeFromPromise(async () => {
+      await killRunProcesses(runDirectory);
       removeRunDirectory(runDirectory);
     }, done);
   }

@@ -9,7 +9,7 @@ import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { type ImageHost, Qcow2Server } from '../../vmm/disks/images/qcow2-server.ts';
-import { withImages } from '../disks/placed-images.ts';
+import { withLocalImagePaths } from '../disks/placed-images.ts';
 
 /**
  * Creates an empty sparse image in `directory` for each copied disk, and returns the VM's launch
@@ -23,7 +23,7 @@ export async function withTrialImages(
 ): Promise<GuestDescription['launch']> {
   const { copied } = readDiskParameters(description);
   if (copied.length === 0) return description.launch;
-  const images = await Promise.allSettled(
+  const imageResults = await Promise.allSettled(
     copied.map(async (disk, index): Promise<PlacedImage> => {
       const { format, sizeBytes } = disk;
       const file = join(directory, `trial-${index}.${format}`);
@@ -33,15 +33,15 @@ export async function withTrialImages(
         const server = await Qcow2Server.start(host);
         await server.create(file, disk, null).finally(() => server.end());
       }
-      const plain = { isDevice: false, limitBytes: null, backingFiles: [] };
-      return { sourceFile: disk.file, file, format, ...plain };
+      const plainFileTraits = { isDevice: false, limitBytes: null, backingFiles: [] };
+      return { sourceFile: disk.file, file, format, ...plainFileTraits };
     }),
   );
   // Throw a failure only now that every image creation has finished, so that no helper QEMU is left
   // running.
-  const trialImages = images.map((image) => {
+  const trialImages = imageResults.map((image) => {
     if (image.status === 'rejected') throw image.reason;
     return image.value;
   });
-  return withImages(description.launch, trialImages);
+  return withLocalImagePaths(description.launch, trialImages);
 }

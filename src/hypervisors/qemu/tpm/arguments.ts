@@ -10,7 +10,7 @@ import {
 
 /** The Unix socket at which QEMU expects its TPM emulator. Null without one. */
 export function tpmSocketOf(args: readonly string[]): string | null {
-  return chardevOf(readCommandLine(args))?.settings.get('path') ?? null;
+  return tpmChardevOf(readCommandLine(args))?.settings.get('path') ?? null;
 }
 
 /** A VM that dwcp starts keeps its TPM's state in the directory of that socket. */
@@ -21,7 +21,7 @@ export function tpmDirectoryOf(args: readonly string[]): string | null {
 
 export function withTpmSocket(args: readonly string[], path: string): readonly string[] {
   const options = readCommandLine(args);
-  const chardev = chardevOf(options);
+  const chardev = tpmChardevOf(options);
   if (chardev === null) return args;
   const value = String(chardev.settings.with({ path, abstract: null }));
   return writeCommandLine(
@@ -31,7 +31,7 @@ export function withTpmSocket(args: readonly string[], path: string): readonly s
 
 /** On another host, the guest would find another chip, without its keys and measurements. */
 export function refusePassthroughTpm(vm: string, args: readonly string[]): void {
-  const backend = backendOf(readCommandLine(args));
+  const backend = tpmBackendOf(readCommandLine(args));
   if (backend?.get('type') !== 'passthrough') return;
   const what = `"${vm}" has a passthrough TPM (${backend.get('path') ?? '/dev/tpm0'}), whose state cannot leave its host`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
@@ -39,15 +39,15 @@ export function refusePassthroughTpm(vm: string, args: readonly string[]): void 
   });
 }
 
-function backendOf(options: readonly CommandOption[]): Settings | null {
+function tpmBackendOf(options: readonly CommandOption[]): Settings | null {
   const option = options.find(({ name }) => name === 'tpmdev');
   return option === undefined ? null : Settings.read(option.value ?? '', 'type');
 }
 
-function chardevOf(
+function tpmChardevOf(
   options: readonly CommandOption[],
 ): { readonly option: CommandOption; readonly settings: Settings } | null {
-  const id = backendOf(options)?.get('chardev') ?? null;
+  const id = tpmBackendOf(options)?.get('chardev') ?? null;
   if (id === null) return null;
   for (const option of options.filter(({ name }) => name === 'chardev')) {
     const settings = Settings.read(option.value ?? '', 'backend');

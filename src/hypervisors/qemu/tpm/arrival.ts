@@ -6,11 +6,11 @@ import type { WarningCollector } from '../../../protocols/migration/warnings.ts'
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { isListening } from '../../vmm/find-process.ts';
-import { checkDirectory, provideDirectory } from '../host-files/directories.ts';
+import { checkDirectory, createMissingDirectories } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
-import { allSwtpms, type Swtpm, swtpmsAt } from './find-swtpm.ts';
+import { allSwtpms, type Swtpm, swtpmsListeningAt } from './find-swtpm.ts';
 import type { TpmParameters } from './parameters.ts';
-import { stateOf } from './record.ts';
+import { tpmStateOf } from './record.ts';
 import { startSwtpm, swtpmBinary, type TpmClient } from './start-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
@@ -32,50 +32,65 @@ export async function withArrivingTpm(arrival: TpmArrival): Promise<readonly str
   const tpmSocket = tpmSocketOf(args);
   if (tpmSocket === null) return args;
   const socket = resolve(arrival.workingDirectory, tpmSocket);
-  const source = stateOf(parameters);
-  const isShared = parameters?.identity != null && source?.identity === parameters.identity;
-  const listeners = swtpmsAt(socket);
-  const waiting = listeners.find((swtpm) => canReceive(swtpm, parameters, isShared));
-  if (waiting !== undefined) {
-    checkWaitingSwtpm(vm, socket, waiting, parameters);
-    return isTrial ? withBlankTpm(arrival, waiting) : args;
+  const sourceState = tpmStateOf(parameters);
+  const sharesStateDirectory =
+    parameters?.identity != null && sourceState?.identity === parameters.identity;
+  const listeners = swtpmsListeningAt(socket);
+  const waitingSwtpm = listeners.find((swtpm) =>
+    canReceiveTpmState(swtpm, parameters, sharesStateDirectory),
+  );
+  if (waitingSwtpm !== undefined) {
+    checkWaitingSwtpm(vm, socket, waitingSwtpm, parameters);
+    return isTrial ? withBlankTpm(arrival, waitingSwtpm) : args;
   }
   // Some other emulator waits, or one that this agent may not inspect.
   if (listeners.length === 0 && isListening(socket)) {
     return isTrial ? withBlankTpm(arrival, null) : args;
   }
-  if (parameters === null || source === null || parameters.keys.length > 0) {
-    throw waitingSwtpmRequiredError(vm, socket, parameters, isShared);
+  if (parameters === null || sourceState === null || parameters.keys.length > 0) {
+    throw waitingSwtpmRequiredError(vm, socket, parameters, sharesStateDirectory);
   }
   const binary = swtpmBinary(vm);
-  const { directory, version } = source;
+  const { directory, version } = sourceState;
   checkDirectory(vm, directory, arrival.allowed);
-  checkWritable(vm, directory);
-  if (!isShared) checkVacant(vm, directory, arrival.warnings);
+  checkStateDirectoryWritable(vm, directory);
+  if (!sharesStateDirectory) checkTpmDirectoryUnused(vm, directory, arrival.warnings);
   if (isTrial) return withBlankTpm(arrival, null);
   const account = await arrival.account();
   const hasMadeDirectory = !existsSync(directory);
-  provideDirectory(directory, { permissions: parameters.permissions, account });
+  createMissingDirectories(directory, { permissions: parameters.permissions, account });
   const state = TpmState.create(directory, version);
-  return startSwtpm({ ...arrival, account, binary, state, isShared, hasMadeDirectory });
+  return startSwtpm({
+    ...arrival,
+    account,
+    binary,
+    state,
+    isShared: sharesStateDirectory,
+    hasMadeDirectory,
+  });
 }
 
 /** A swtpm on the source's own directory would fail on its lock, or overwrite its state. */
-function canReceive(swtpm: Swtpm, parameters: TpmParameters | null, isShared: boolean): boolean {
+function canReceiveTpmState(
+  swtpm: Swtpm,
+  parameters: TpmParameters | null,
+  sharesStateDirectory: boolean,
+): boolean {
   if (swtpm.hasClient) return false;
-  if (!isShared || stateOf(swtpm)?.directory !== stateOf(parameters)?.directory) return true;
+  if (!sharesStateDirectory || tpmStateOf(swtpm)?.directory !== tpmStateOf(parameters)?.directory)
+    return true;
   return swtpm.handsOverLock && parameters?.handsOverLock === true;
 }
 
 /** A dry run uses a blank TPM in its run directory, and so touches no swtpm and no state. */
 async function withBlankTpm(
   arrival: TpmArrival,
-  waiting: Swtpm | null,
+  waitingSwtpm: Swtpm | null,
 ): Promise<readonly string[]> {
   const { vm, parameters, runDirectory } = arrival;
   const account = await arrival.account();
-  const binary = (waiting && trustedBinaryOf(waiting)) ?? swtpmBinary(vm);
-  const state = TpmState.create(runDirectory, (parameters ?? waiting)?.version ?? '2.0');
+  const binary = (waitingSwtpm && trustedBinaryOf(waitingSwtpm)) ?? swtpmBinary(vm);
+  const state = TpmState.create(runDirectory, (parameters ?? waitingSwtpm)?.version ?? '2.0');
   return startSwtpm({ ...arrival, account, binary, state });
 }
 
@@ -89,7 +104,7 @@ function trustedBinaryOf(swtpm: Swtpm): string | null {
 function checkWaitingSwtpm(
   vm: string,
   socket: string,
-  waiting: Swtpm,
+  waitingSwtpm: Swtpm,
   parameters: TpmParameters | null,
 ): void {
   if (parameters === null) return;
@@ -99,10 +114,10 @@ function checkWaitingSwtpm(
       hint: "Start it with the options of the source's swtpm.",
     });
   };
-  if (waiting.version !== parameters.version) {
-    refuse(`is a TPM ${waiting.version}, and the VM has a TPM ${parameters.version}`);
+  if (waitingSwtpm.version !== parameters.version) {
+    refuse(`is a TPM ${waitingSwtpm.version}, and the VM has a TPM ${parameters.version}`);
   }
-  const missingKey = parameters.keys.find((key) => !waiting.keys.includes(key));
+  const missingKey = parameters.keys.find((key) => !waitingSwtpm.keys.includes(key));
   if (missingKey !== undefined)
     refuse(`has no --${missingKey}, and the VM's TPM state is encrypted`);
 }
@@ -111,31 +126,33 @@ function waitingSwtpmRequiredError(
   vm: string,
   socket: string,
   parameters: TpmParameters | null,
-  isShared: boolean,
+  sharesStateDirectory: boolean,
 ): DwcpError {
   const [key] = parameters?.keys ?? [];
   let why = 'the source did not say which emulator it has';
   if (parameters !== null) why = 'its state is not in a directory';
   if (key !== undefined) why = `its state is encrypted (swtpm --${key}), and dwcp carries no keys`;
-  const state = isShared ? ', but with another state directory' : '';
+  const state = sharesStateDirectory ? ', but with another state directory' : '';
   return new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot provide the TPM of "${vm}": ${why}`, {
     hint: `Start a swtpm at the destination that waits at ${socket}, with the source's options${state}. Then migrate again.`,
   });
 }
 
-function checkWritable(vm: string, directory: string): void {
-  let nearest = directory;
-  while (!existsSync(nearest)) nearest = dirname(nearest);
-  if (attempt(() => accessSync(`${nearest}/`, constants.W_OK)).ok) return;
+function checkStateDirectoryWritable(vm: string, directory: string): void {
+  let existingAncestor = directory;
+  while (!existsSync(existingAncestor)) existingAncestor = dirname(existingAncestor);
+  if (attempt(() => accessSync(`${existingAncestor}/`, constants.W_OK)).ok) return;
   const what = `the destination cannot keep the TPM state of "${vm}" in ${directory}`;
-  throw new DwcpError('ERR_DWCP_STORAGE', what, { hint: `Let its agent write to ${nearest}.` });
+  throw new DwcpError('ERR_DWCP_STORAGE', what, {
+    hint: `Let its agent write to ${existingAncestor}.`,
+  });
 }
 
 /** The same path on this host may hold the TPM of another VM. */
-function checkVacant(vm: string, directory: string, warnings: WarningCollector): void {
+function checkTpmDirectoryUnused(vm: string, directory: string, warnings: WarningCollector): void {
   const state = TpmState.current(directory, TPM_VERSIONS);
-  const user = allSwtpms().find(
-    (swtpm) => swtpm.hasClient && stateOf(swtpm)?.directory === directory,
+  const activeSwtpm = allSwtpms().find(
+    (swtpm) => swtpm.hasClient && tpmStateOf(swtpm)?.directory === directory,
   );
   const owner = state === null || state.isLeftBehind ? null : state.vm;
   if (state?.vm === null && !state.isLeftBehind) {
@@ -143,9 +160,10 @@ function checkVacant(vm: string, directory: string, warnings: WarningCollector):
       `${directory} at the destination holds a TPM state that dwcp does not know; that of "${vm}" takes its place, and the old one is kept beside it`,
     );
   }
-  if (user === undefined && (owner ?? vm) === vm) return;
-  const other = user === undefined ? `"${owner}"` : `another VM (swtpm, pid ${user.process.pid})`;
-  const what = `${directory} holds the TPM state of "${vm}" at the source, and that of ${other} at the destination`;
+  if (activeSwtpm === undefined && (owner ?? vm) === vm) return;
+  const otherVmLabel =
+    activeSwtpm === undefined ? `"${owner}"` : `another VM (swtpm, pid ${activeSwtpm.process.pid})`;
+  const what = `${directory} holds the TPM state of "${vm}" at the source, and that of ${otherVmLabel} at the destination`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: "Give each VM's TPM a directory of its own, or start a swtpm at the destination that waits for this VM and uses another directory.",
   });

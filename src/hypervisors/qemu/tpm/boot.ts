@@ -5,8 +5,8 @@ import { DwcpError } from '../../../util/errors.ts';
 import { pathExists } from '../../failed-reads.ts';
 import { isListening } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
-import { allSwtpms, swtpmsAt } from './find-swtpm.ts';
-import { stateOf } from './record.ts';
+import { allSwtpms, swtpmsListeningAt } from './find-swtpm.ts';
+import { tpmStateOf } from './record.ts';
 import { startSwtpm, swtpmBinary, type TpmClient } from './start-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
@@ -14,7 +14,7 @@ interface TpmBoot {
   readonly binary: string;
   readonly directory: string;
   /** Null for a new TPM. */
-  readonly current: TpmState | null;
+  readonly currentState: TpmState | null;
 }
 
 /**
@@ -29,11 +29,11 @@ export function checkTpmBoot(
   const tpmSocket = tpmSocketOf(args);
   if (tpmSocket === null) return null;
   const socket = resolve(tpmSocket);
-  const listeners = swtpmsAt(socket);
-  const waiting = listeners.find(({ hasClient }) => !hasClient);
-  if (waiting !== undefined) {
-    const { statePath, version } = waiting;
-    if (statePath !== null) refuseOutdated(vm, TpmState.current(statePath, [version]));
+  const listeners = swtpmsListeningAt(socket);
+  const waitingSwtpm = listeners.find(({ hasClient }) => !hasClient);
+  if (waitingSwtpm !== undefined) {
+    const { statePath, version } = waitingSwtpm;
+    if (statePath !== null) refuseOutdatedState(vm, TpmState.current(statePath, [version]));
     return null;
   }
   if (listeners.length === 0 && isListening(socket)) return null;
@@ -44,9 +44,9 @@ export function checkTpmBoot(
       hint: "Mount its storage, or start the VM on the host that has it. For a new, blank TPM, create that directory and define the VM with it as a --shared-disk or --local-disk; add --disks-are-current if it replaces the VM's TPM.",
     });
   }
-  refuseOutdated(vm, current);
-  if (current !== null) refuseForeign(vm, socket, current);
-  return { binary: swtpmBinary(vm), directory, current };
+  refuseOutdatedState(vm, current);
+  if (current !== null) refuseUnusableState(vm, socket, current);
+  return { binary: swtpmBinary(vm), directory, currentState: current };
 }
 
 /** Returns the arguments with which QEMU reaches its TPM. */
@@ -58,18 +58,20 @@ export async function withBootTpm(
   if (boot === null) return client.args;
   const account = await client.account();
   // A generation is used in place, so that swtpm's lock keeps a second copy of the VM from starting.
-  const state = boot.current?.isGeneration ? boot.current : firstGeneration(client.vm, boot);
+  const state = boot.currentState?.isGeneration
+    ? boot.currentState
+    : createFirstGeneration(client.vm, boot);
   return startSwtpm({ ...client, account, binary: boot.binary, state });
 }
 
-function firstGeneration(vm: string, { directory, current }: TpmBoot): TpmState {
-  const state = TpmState.create(directory, current?.version ?? '2.0');
-  if (current !== null) copyFileSync(current.file, state.file, constants.COPYFILE_EXCL);
+function createFirstGeneration(vm: string, { directory, currentState }: TpmBoot): TpmState {
+  const state = TpmState.create(directory, currentState?.version ?? '2.0');
+  if (currentState !== null) copyFileSync(currentState.file, state.file, constants.COPYFILE_EXCL);
   state.makeCurrent(vm, true);
   return state;
 }
 
-function refuseOutdated(vm: string, state: TpmState | null): void {
+function refuseOutdatedState(vm: string, state: TpmState | null): void {
   if (!state?.isLeftBehind) return;
   const what = `the TPM state of "${vm}" in ${state.directory} is out of date: the VM has migrated away from it`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
@@ -77,7 +79,7 @@ function refuseOutdated(vm: string, state: TpmState | null): void {
   });
 }
 
-function refuseForeign(vm: string, socket: string, state: TpmState): void {
+function refuseUnusableState(vm: string, socket: string, state: TpmState): void {
   const { directory } = state;
   const refuse = (what: string, hint: string): never => {
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', `the TPM state in ${directory} ${what}`, { hint });
@@ -86,9 +88,11 @@ function refuseForeign(vm: string, socket: string, state: TpmState): void {
     const hint = `Give each VM's TPM socket a directory of its own. If the VM was renamed, remove ${join(state.path, 'vm')}.`;
     refuse(`belongs to "${state.vm}", not to "${vm}"`, hint);
   }
-  const user = allSwtpms().find((each) => each.hasClient && stateOf(each)?.directory === directory);
-  if (user !== undefined) {
-    refuse(`is in use by a swtpm (pid ${user.process.pid})`, 'Stop the VM that uses it.');
+  const activeSwtpm = allSwtpms().find(
+    (each) => each.hasClient && tpmStateOf(each)?.directory === directory,
+  );
+  if (activeSwtpm !== undefined) {
+    refuse(`is in use by a swtpm (pid ${activeSwtpm.process.pid})`, 'Stop the VM that uses it.');
   }
   if (state.isEncrypted) {
     const hint = `Start a swtpm with its --key that waits at ${socket}, then start "${vm}" again.`;

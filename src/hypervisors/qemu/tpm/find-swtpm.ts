@@ -12,19 +12,19 @@ import {
   allPids,
   commandLine,
   descriptorLinks,
-  linkOf,
-  textOrThrow,
+  linkTargetOf,
+  readTextIfPresent,
 } from '../../vmm/find-process.ts';
 import type { TpmVersion } from './state.ts';
 
 /** The options with which swtpm encrypts its state: on disk, and for a migration. */
-export const KEY_OPTIONS = ['key', 'migration-key'] as const;
+export const ENCRYPTION_KEY_OPTIONS = ['key', 'migration-key'] as const;
 
 export interface SwtpmSettings {
   readonly version: TpmVersion;
   /** Where it writes its state. Null if that is not a directory (`backend-uri=file://`). */
   readonly statePath: string | null;
-  readonly keys: readonly (typeof KEY_OPTIONS)[number][];
+  readonly keys: readonly (typeof ENCRYPTION_KEY_OPTIONS)[number][];
   /** It hands its lock over during a migration (`--migration`, from swtpm 0.8 on). */
   readonly handsOverLock: boolean;
 }
@@ -37,42 +37,49 @@ export interface Swtpm extends SwtpmSettings {
 }
 
 /** The state directory of a swtpm that dwcp starts. */
-export const INHERITED_DIRECTORY = '/proc/self/fd/3';
+export const INHERITED_STATE_DIRECTORY = '/proc/self/fd/3';
 
 /** In `/proc/net/unix`: the state of a connected socket. */
-const CONNECTED = '03';
+const SOCKET_STATE_CONNECTED = '03';
 
 export function allSwtpms(): readonly Swtpm[] {
-  const pids = allPids().filter((pid) => textOrThrow(`/proc/${pid}/comm`).startsWith('swtpm'));
-  const table = namedSockets();
+  const pids = allPids().filter((pid) =>
+    readTextIfPresent(`/proc/${pid}/comm`).startsWith('swtpm'),
+  );
+  const hostSockets = namedSockets();
   return pids.flatMap((pid) => {
     const links = descriptorLinks(pid);
     // A swtpm in another network namespace has none, and counts as another host's.
-    const own = table.filter(({ link }) => links.includes(link));
+    const ownSockets = hostSockets.filter(({ link }) => links.includes(link));
     const startTicks = readStartTicks(pid);
-    if (own.length === 0 || startTicks === null) return [];
-    const workingDirectory = linkOf(`/proc/${pid}/cwd`);
-    const variable = (name: string): string | null =>
-      new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(textOrThrow(`/proc/${pid}/environ`))?.[1] ?? null;
-    const settings = readSwtpmArguments(commandLine(pid), workingDirectory, variable('TPM_PATH'));
-    const isInherited = settings.statePath === INHERITED_DIRECTORY;
+    if (ownSockets.length === 0 || startTicks === null) return [];
+    const workingDirectory = linkTargetOf(`/proc/${pid}/cwd`);
+    const environmentVariable = (name: string): string | null =>
+      new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(readTextIfPresent(`/proc/${pid}/environ`))?.[1] ??
+      null;
+    const settings = readSwtpmArguments(
+      commandLine(pid),
+      workingDirectory,
+      environmentVariable('TPM_PATH'),
+    );
+    const isInherited = settings.statePath === INHERITED_STATE_DIRECTORY;
     return {
       ...settings,
-      statePath: isInherited ? linkOf(`/proc/${pid}/fd/3`) : settings.statePath,
+      statePath: isInherited ? linkTargetOf(`/proc/${pid}/fd/3`) : settings.statePath,
       process: { pid, startTicks },
       // A daemon has left the directory in which it bound its socket.
-      sockets: own.flatMap(({ name }) =>
-        [workingDirectory, variable('PWD') ?? workingDirectory].map((from) =>
-          realPath(resolve(from, name)),
+      sockets: ownSockets.flatMap(({ name }) =>
+        [workingDirectory, environmentVariable('PWD') ?? workingDirectory].map((from) =>
+          realSocketPath(resolve(from, name)),
         ),
       ),
-      hasClient: own.some(({ state }) => state === CONNECTED),
+      hasClient: ownSockets.some(({ state }) => state === SOCKET_STATE_CONNECTED),
     };
   });
 }
 
-export function swtpmsAt(socket: string): readonly Swtpm[] {
-  const path = realPath(socket);
+export function swtpmsListeningAt(socket: string): readonly Swtpm[] {
+  const path = realSocketPath(socket);
   return allSwtpms().filter(({ sockets }) => sockets.includes(path));
 }
 
@@ -89,14 +96,15 @@ export function readSwtpmArguments(
   return {
     version: 'tpm2' in values ? '2.0' : '1.2',
     statePath: path ? resolve(workingDirectory, path) : null,
-    keys: KEY_OPTIONS.filter((key) => key in values),
+    keys: ENCRYPTION_KEY_OPTIONS.filter((key) => key in values),
     handsOverLock: 'migration' in values,
   };
 }
 
 function namedSockets(): readonly { name: string; state: string; link: string }[] {
   // Read twice, because the kernel may skip a line if another socket closes during a read.
-  const lines = `${textOrThrow('/proc/net/unix')}${textOrThrow('/proc/net/unix')}`.split('\n');
+  const lines =
+    `${readTextIfPresent('/proc/net/unix')}${readTextIfPresent('/proc/net/unix')}`.split('\n');
   return [...new Set(lines)].flatMap((line) => {
     const [, , , , , state = '', inode, ...name] = line.trim().split(/\s+/);
     return name.length === 0 ? [] : [{ name: name.join(' '), state, link: `socket:[${inode}]` }];
@@ -104,7 +112,7 @@ function namedSockets(): readonly { name: string; state: string; link: string }[
 }
 
 /** Resolves the directory only, because the socket's file may have been removed. */
-function realPath(socket: string): string {
+function realSocketPath(socket: string): string {
   const directory = attempt(() => realpathSync(resolve(socket, '..')));
   return directory.ok ? resolve(directory.value, basename(socket)) : socket;
 }

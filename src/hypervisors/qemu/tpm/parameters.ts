@@ -3,11 +3,11 @@ import { isAbsolute, normalize } from 'node:path';
 import { z } from 'zod';
 import { asPermissions, permissionsOf, type SourcePermissions } from '../host-files/directories.ts';
 import { refusePassthroughTpm } from './arguments.ts';
-import { KEY_OPTIONS, type SwtpmSettings } from './find-swtpm.ts';
-import { recordSwtpm, stateOf } from './record.ts';
+import { ENCRYPTION_KEY_OPTIONS, type SwtpmSettings } from './find-swtpm.ts';
+import { recordSwtpm, tpmStateOf } from './record.ts';
 import { TPM_VERSIONS } from './state.ts';
 
-const isPlainPath = (path: string): boolean =>
+const isNormalAbsolutePath = (path: string): boolean =>
   isAbsolute(path) && normalize(path) === path && !path.includes('\0');
 
 export interface TpmParameters extends SwtpmSettings {
@@ -19,9 +19,9 @@ export interface TpmParameters extends SwtpmSettings {
 
 const schema: z.ZodType<TpmParameters> = z.object({
   version: z.enum(TPM_VERSIONS),
-  statePath: z.string().max(4096).refine(isPlainPath).nullable(),
+  statePath: z.string().max(4096).refine(isNormalAbsolutePath).nullable(),
   identity: z.string().max(100).nullable(),
-  keys: z.array(z.enum(KEY_OPTIONS)).max(KEY_OPTIONS.length).readonly(),
+  keys: z.array(z.enum(ENCRYPTION_KEY_OPTIONS)).max(ENCRYPTION_KEY_OPTIONS.length).readonly(),
   handsOverLock: z.boolean(),
   permissions: z.unknown().transform(asPermissions),
 });
@@ -37,7 +37,7 @@ export function describeTpm(
   const record = recordSwtpm(runDirectory, pid, args);
   if (record === null) return null;
   const { version, statePath, keys, handsOverLock } = record;
-  const state = stateOf(record);
+  const state = tpmStateOf(record);
   const permissions = permissionsOf(state === null ? [] : [state.directory]);
   return {
     version,

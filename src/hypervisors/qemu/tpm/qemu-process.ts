@@ -7,7 +7,7 @@ import { endSwtpm } from './record.ts';
 export class QemuWithSwtpm extends RealQemuProcess {
   override kill(done: Completion<void>): void {
     // Only a migration freezes a QEMU, and it kills that copy once the VM is elsewhere.
-    const ending = endSwtpm(this.runDirectory, this.reference.pid, this.isFrozen());
-    super.kill((outcome) => void ending.then(() => done(outcome)));
+    const swtpmEnded = endSwtpm(this.runDirectory, this.reference.pid, this.isFrozen());
+    super.kill((outcome) => void swtpmEnded.then(() => done(outcome)));
   }
 }

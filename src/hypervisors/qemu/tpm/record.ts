@@ -5,12 +5,18 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
 import { pathExists } from '../../failed-reads.ts';
-import { HOST_RECORDS, versionOf } from '../../host-records.ts';
+import { fileChangeStampOf, HOST_RECORDS } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-control.ts';
 import { type RecordRead, readRecordFile } from '../../record-file.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
-import { allSwtpms, KEY_OPTIONS, type Swtpm, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
+import {
+  allSwtpms,
+  ENCRYPTION_KEY_OPTIONS,
+  type Swtpm,
+  type SwtpmSettings,
+  swtpmsListeningAt,
+} from './find-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
 export interface TpmRecord extends SwtpmSettings {
@@ -29,12 +35,12 @@ const schema: z.ZodType<TpmRecord> = z.object({
   process: z.object({ pid: z.number(), startTicks: z.number() }),
   version: z.enum(TPM_VERSIONS),
   statePath: z.string().nullable(),
-  keys: z.array(z.enum(KEY_OPTIONS)).readonly(),
+  keys: z.array(z.enum(ENCRYPTION_KEY_OPTIONS)).readonly(),
   handsOverLock: z.boolean(),
   own: z.object({ isShared: z.boolean(), hasMadeDirectory: z.boolean() }).optional(),
 });
 
-const RECORD = 'tpm.json';
+const TPM_RECORD_FILE = 'tpm.json';
 
 /**
  * Null if no swtpm was recorded. If the record is unreadable, the swtpm is looked up in `/proc`.
@@ -50,23 +56,23 @@ export function readTpmRecord(runDirectory: string, pid: number): TpmRecord | nu
 }
 
 export function tpmRecordVersion(runDirectory: string): string {
-  return versionOf(join(runDirectory, RECORD));
+  return fileChangeStampOf(join(runDirectory, TPM_RECORD_FILE));
 }
 
 function readRecordOutcome(runDirectory: string): RecordRead<TpmRecord> {
-  const path = join(runDirectory, RECORD);
+  const path = join(runDirectory, TPM_RECORD_FILE);
   return readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text)));
 }
 
 function findServingSwtpm(socket: string, pid: number): Swtpm | null {
-  const serving = swtpmsAt(resolve(workingDirectoryOf(pid), socket)).filter(
+  const serving = swtpmsListeningAt(resolve(workingDirectoryOf(pid), socket)).filter(
     ({ hasClient }) => hasClient,
   );
   return serving.length === 1 ? (serving[0] ?? null) : null;
 }
 
 export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
-  HOST_RECORDS.write(join(runDirectory, RECORD), JSON.stringify(schema.parse(record)));
+  HOST_RECORDS.write(join(runDirectory, TPM_RECORD_FILE), JSON.stringify(schema.parse(record)));
 }
 
 /** Records the swtpm of a running QEMU. Null if it has none, or if that cannot be told for sure. */
@@ -84,7 +90,9 @@ export function recordSwtpm(
   return swtpm;
 }
 
-export function stateOf(record: Pick<TpmRecord, 'statePath' | 'version'> | null): TpmState | null {
+export function tpmStateOf(
+  record: Pick<TpmRecord, 'statePath' | 'version'> | null,
+): TpmState | null {
   return record?.statePath ? new TpmState(record.statePath, record.version) : null;
 }
 
@@ -92,9 +100,9 @@ export function stateOf(record: Pick<TpmRecord, 'statePath' | 'version'> | null)
  * Makes this QEMU's TPM state the one that the VM's next start uses. Call it only on the VM's
  * owner. Under post-copy the state arrives after the commit, so an early call does nothing.
  */
-export function ownTpmState(runDirectory: string, pid: number, vm: string): void {
+export function makeTpmStateCurrent(runDirectory: string, pid: number, vm: string): void {
   const record = readTpmRecord(runDirectory, pid);
-  const state = stateOf(record);
+  const state = tpmStateOf(record);
   if (state?.isGeneration && pathExists(state.file)) {
     state.makeCurrent(vm, record?.own?.isShared ?? false);
   }
@@ -111,27 +119,33 @@ export async function endSwtpm(
 ): Promise<void> {
   // A swtpm that cannot be found must not keep a QEMU from being killed.
   const read = attempt(() => readTpmRecord(runDirectory, pid));
-  if (read.ok && read.value !== null) await end(runDirectory, read.value, hasVmLeft);
+  if (read.ok && read.value !== null)
+    await killSwtpmAndCleanUp(runDirectory, read.value, hasVmLeft);
 }
 
-async function end(runDirectory: string, record: TpmRecord, hasVmLeft: boolean): Promise<void> {
+async function killSwtpmAndCleanUp(
+  runDirectory: string,
+  record: TpmRecord,
+  hasVmLeft: boolean,
+): Promise<void> {
   // Storage that hangs or fails must not keep a QEMU from being killed.
   await new Promise((resolve) => kill(record.process, resolve));
-  const state = stateOf(record);
+  const state = tpmStateOf(record);
   if (hasVmLeft) attempt(() => state?.markLeftBehind());
   attempt(() => state?.removeIfUnused());
   if (state !== null && record.own?.hasMadeDirectory) attempt(() => rmdirSync(state.directory));
-  attempt(() => rmSync(join(runDirectory, RECORD)));
+  attempt(() => rmSync(join(runDirectory, TPM_RECORD_FILE)));
 }
 
 /** Spares the swtpm of an adopted QEMU, which may outlive its run directory. */
 export async function endOwnSwtpm(runDirectory: string): Promise<void> {
   const read = readRecordOutcome(runDirectory);
-  if (read.type === 'present' && read.value.own) await end(runDirectory, read.value, false);
+  if (read.type === 'present' && read.value.own)
+    await killSwtpmAndCleanUp(runDirectory, read.value, false);
   if (read.type !== 'unreadable') return;
   // Only a swtpm that dwcp started listens in the run directory.
-  const inside = `${realpathSync(runDirectory)}/`;
+  const runDirectoryPrefix = `${realpathSync(runDirectory)}/`;
   for (const swtpm of allSwtpms())
-    if (swtpm.sockets.some((path) => path.startsWith(inside)))
-      await end(runDirectory, swtpm, false);
+    if (swtpm.sockets.some((path) => path.startsWith(runDirectoryPrefix)))
+      await killSwtpmAndCleanUp(runDirectory, swtpm, false);
 }

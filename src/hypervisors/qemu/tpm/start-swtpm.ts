@@ -13,17 +13,17 @@ import {
 import { delimiter, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
-import { leaveOurGroup } from '../../control-group.ts';
+import { moveOutOfAgentCgroup } from '../../control-group.ts';
 import { isAlive, pollUntil, readStartTicks } from '../../process-control.ts';
-import { isListening, textOf } from '../../vmm/find-process.ts';
+import { isListening, readTextOrEmpty } from '../../vmm/find-process.ts';
 import type { Account } from '../../vmm/host/account.ts';
-import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { withTpmSocket } from './arguments.ts';
-import { INHERITED_DIRECTORY } from './find-swtpm.ts';
+import { INHERITED_STATE_DIRECTORY } from './find-swtpm.ts';
 import { type OwnSwtpm, writeTpmRecord } from './record.ts';
 import type { TpmState } from './state.ts';
 
-const SOCKETS = 'tpm';
+const SOCKET_DIRECTORY_NAME = 'tpm';
 const START_TIMEOUT_MS = 20_000;
 const LOG_BYTES_SHOWN = 400;
 
@@ -47,8 +47,8 @@ export interface SwtpmStart extends Omit<TpmClient, 'account'> {
 
 /** The swtpm on the PATH. */
 export function swtpmBinary(vm: string): string {
-  const places = (process.env['PATH'] ?? '').split(delimiter).filter(Boolean);
-  const binary = places.map((place) => resolve(place, 'swtpm')).find(existsSync);
+  const searchDirectories = (process.env['PATH'] ?? '').split(delimiter).filter(Boolean);
+  const binary = searchDirectories.map((place) => resolve(place, 'swtpm')).find(existsSync);
   if (binary !== undefined) return binary;
   const what = `"${vm}" has a TPM, and swtpm is not installed on the host that is to run it`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
@@ -59,45 +59,52 @@ export function swtpmBinary(vm: string): string {
 /** Resolves with the arguments that connect QEMU to it. After a failure, the caller must call `endOwnSwtpm`. */
 export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> {
   const { vm, runDirectory, account, state, isShared = false, hasMadeDirectory = false } = start;
-  const sockets = join(runDirectory, SOCKETS);
+  const socketDirectory = join(runDirectory, SOCKET_DIRECTORY_NAME);
   // The name is unique, because the kernel lists the socket without its directory.
   const socket = randomBytes(4).toString('hex');
   const logPath = join(runDirectory, 'tpm.log');
-  rmSync(sockets, { recursive: true, force: true });
-  mkdirSync(sockets, { mode: 0o700 });
+  rmSync(socketDirectory, { recursive: true, force: true });
+  mkdirSync(socketDirectory, { mode: 0o700 });
   if (account !== null) {
     const files = readdirSync(state.path).map((name) => join(state.path, name));
-    for (const path of [...files, state.path, sockets]) {
+    for (const path of [...files, state.path, socketDirectory]) {
       lchownSync(path, account.user.id, account.group.id);
     }
   }
   // swtpm drops to the VM's user before it opens anything, and that user may have no access to the
   // directories above these two. So it inherits both.
-  const directory = openSync(state.path, 'r');
-  const log = openSync(logPath, 'w', 0o600);
+  const stateDirectoryFd = openSync(state.path, 'r');
+  const logFd = openSync(logPath, 'w', 0o600);
   const child = spawn(start.binary, swtpmArguments(start, socket), {
-    cwd: sockets,
+    cwd: socketDirectory,
     detached: true,
-    stdio: ['ignore', log, log, directory],
+    stdio: ['ignore', logFd, logFd, stateDirectoryFd],
   });
-  closeSync(log);
-  closeSync(directory);
-  let failure = '';
-  child.on('error', ({ message }) => (failure = message)).unref();
+  closeSync(logFd);
+  closeSync(stateDirectoryFd);
+  let spawnErrorMessage = '';
+  child.on('error', ({ message }) => (spawnErrorMessage = message)).unref();
   const { pid = 0 } = child;
   const ownSwtpm: OwnSwtpm = { isShared, hasMadeDirectory };
   const settings = { version: state.version, statePath: state.path, keys: [] };
   try {
     const process = { pid, startTicks: readStartTicks(pid) ?? 0 };
     writeTpmRecord(runDirectory, { ...settings, handsOverLock: false, process, own: ownSwtpm });
-    if (pid !== 0) await new Promise<void>((done) => leaveOurGroup(pid, done));
-    const condition = { holds: () => isListening(socket), isPossible: () => isAlive(process) };
+    if (pid !== 0) await new Promise<void>((done) => moveOutOfAgentCgroup(pid, done));
+    const condition = {
+      isSatisfied: () => isListening(socket),
+      canStillSucceed: () => isAlive(process),
+    };
     const limits = { timeoutMs: START_TIMEOUT_MS, timeoutMessage: 'it does not listen' };
     await toPromise<void>((done) => pollUntil(condition, limits, done));
-    return withTpmSocket(start.args, join(RUN_DIRECTORY, SOCKETS, socket));
+    return withTpmSocket(
+      start.args,
+      join(RUN_DIRECTORY_PLACEHOLDER, SOCKET_DIRECTORY_NAME, socket),
+    );
   } catch (cause) {
     child.kill('SIGKILL');
-    const why = textOf(logPath).trim().slice(-LOG_BYTES_SHOWN) || failure || String(cause);
+    const why =
+      readTextOrEmpty(logPath).trim().slice(-LOG_BYTES_SHOWN) || spawnErrorMessage || String(cause);
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the swtpm of "${vm}" did not start: ${why}`, {
       hint: `Check that swtpm may write to ${state.directory} and ${runDirectory}; AppArmor may forbid it.`,
       cause,
@@ -107,7 +114,7 @@ export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> 
 
 function swtpmArguments({ state, account }: SwtpmStart, socket: string): readonly string[] {
   return [
-    ...['socket', '--terminate', '--tpmstate', `dir=${INHERITED_DIRECTORY},mode=0600`],
+    ...['socket', '--terminate', '--tpmstate', `dir=${INHERITED_STATE_DIRECTORY},mode=0600`],
     ...['--ctrl', `type=unixio,path=${socket},mode=0600`],
     ...(state.version === '2.0' ? ['--tpm2'] : []),
     // Given a name, swtpm also takes the user's groups.

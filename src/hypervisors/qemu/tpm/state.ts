@@ -26,16 +26,16 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { pathExists } from '../../failed-reads.ts';
-import { linkOf, textOrThrow } from '../../vmm/find-process.ts';
+import { linkTargetOf, readTextIfPresent } from '../../vmm/find-process.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;
 export type TpmVersion = (typeof TPM_VERSIONS)[number];
 
 const STATE_FILES = { '2.0': 'tpm2-00.permall', '1.2': 'tpm-00.permall' } as const;
-const GENERATION = /^dwcp-[0-9a-f]{16}$/;
+const GENERATION_NAME_PATTERN = /^dwcp-[0-9a-f]{16}$/;
 /** In the header of swtpm's state file: the offset of the flags, and the flag of `--key`. */
-const FLAGS_OFFSET = 4;
-const ENCRYPTED = 1;
+const HEADER_FLAGS_OFFSET = 4;
+const ENCRYPTED_FLAG = 1;
 
 /** The state that one swtpm writes: a generation, or the state directory itself. */
 export class TpmState {
@@ -51,8 +51,8 @@ export class TpmState {
   static current(directory: string, versions: readonly TpmVersion[]): TpmState | null {
     for (const version of versions) {
       const file = join(directory, STATE_FILES[version]);
-      const target = dirname(linkOf(file));
-      const path = GENERATION.test(target) ? join(directory, target) : directory;
+      const target = dirname(linkTargetOf(file));
+      const path = GENERATION_NAME_PATTERN.test(target) ? join(directory, target) : directory;
       if (pathExists(file)) return new TpmState(path, version);
     }
     return null;
@@ -66,7 +66,7 @@ export class TpmState {
   }
 
   get isGeneration(): boolean {
-    return GENERATION.test(basename(this.path));
+    return GENERATION_NAME_PATTERN.test(basename(this.path));
   }
 
   get directory(): string {
@@ -82,17 +82,17 @@ export class TpmState {
   }
 
   get isEncrypted(): boolean {
-    return ((readFileSync(this.file)[FLAGS_OFFSET + 1] ?? 0) & ENCRYPTED) !== 0;
+    return ((readFileSync(this.file)[HEADER_FLAGS_OFFSET + 1] ?? 0) & ENCRYPTED_FLAG) !== 0;
   }
 
   /** The VM that the state belongs to. Null if dwcp never ran it. */
   get vm(): string | null {
-    return (this.isGeneration && textOrThrow(join(this.path, 'vm'))) || null;
+    return (this.isGeneration && readTextIfPresent(join(this.path, 'vm'))) || null;
   }
 
   /** The mark ends when the state changes, as when an operator copies the current one here. */
   get isLeftBehind(): boolean {
-    return pathExists(this.file) && textOrThrow(join(this.path, 'left')) === this.#hash();
+    return pathExists(this.file) && readTextIfPresent(join(this.path, 'left')) === this.#hash();
   }
 
   /** The same text on two hosts means that they see the same directory. Null if it was never used. */
@@ -116,21 +116,21 @@ export class TpmState {
       linkSync(link, backupPath);
     }
     recreateFile(join(this.path, 'vm'), vm);
-    const next = join(this.path, 'link');
-    rmSync(next, { force: true });
-    symlinkSync(join(name, basename(this.file)), next);
-    if (pathExists(this.file)) sync(this.file);
-    renameSync(next, link);
-    sync(this.directory);
+    const temporaryLink = join(this.path, 'link');
+    rmSync(temporaryLink, { force: true });
+    symlinkSync(join(name, basename(this.file)), temporaryLink);
+    if (pathExists(this.file)) fsyncPath(this.file);
+    renameSync(temporaryLink, link);
+    fsyncPath(this.directory);
     if (isOutdated && former?.isGeneration) rmSync(former.path, { recursive: true, force: true });
     rmSync(join(this.directory, 'left'), { force: true });
   }
 
   markLeftBehind(): void {
     if (!this.isCurrent) return;
-    const mark = join(this.path, 'left');
-    recreateFile(mark, this.#hash());
-    sync(mark);
+    const markerPath = join(this.path, 'left');
+    recreateFile(markerPath, this.#hash());
+    fsyncPath(markerPath);
   }
 
   /** Removes a generation that never became current, or that another has succeeded. */
@@ -140,7 +140,7 @@ export class TpmState {
     const link = join(this.directory, basename(this.file));
     // A new TPM is made current before swtpm has written its state, which it may never do.
     const isLinked = lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink();
-    if (isLinked && dirname(linkOf(link)) === basename(this.path)) rmSync(link);
+    if (isLinked && dirname(linkTargetOf(link)) === basename(this.path)) rmSync(link);
     rmSync(this.path, { recursive: true, force: true });
   }
 
@@ -159,7 +159,7 @@ function recreateFile(path: string, text: string): void {
   writeFileSync(path, text, { flag: 'wx' });
 }
 
-function sync(path: string): void {
+function fsyncPath(path: string): void {
   const descriptor = openSync(path, 'r');
   try {
     fsyncSync(descriptor);

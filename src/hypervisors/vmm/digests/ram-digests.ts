@@ -8,48 +8,52 @@ import { mapRegion, type ProcessMemory, probeProcessPage, scanDigests } from '..
 import type { DigestKey, DigestRun, Digests, Region } from '../../../ports/memory.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete, toDwcpError } from '../../../util/promised.ts';
-import { textOf } from '../find-process.ts';
+import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
+import { readTextOrEmpty } from '../find-process.ts';
 import { type MappedFile, PAGE_BYTES, readSmaps, sharedFiles } from '../memory.ts';
 
 export interface QemuRam {
   readonly pid: number;
   readonly memoryBytes: number;
   /** Where the RAM of each NUMA node is. Without nodes, the RAM is one mapping. */
-  readonly nodes?: readonly Block[];
+  readonly nodes?: readonly AddressRange[];
   readonly marksDiscarded?: boolean;
 }
 
-type Block = Pick<MappedFile, 'address' | 'sizeBytes'>;
-type Part = Block & ProcessMemory;
+type AddressRange = Pick<MappedFile, 'address' | 'sizeBytes'>;
+type RamPart = AddressRange & ProcessMemory;
 
 /** Looks for the RAM only at the first `read`. */
 export function openRamDigests(ram: QemuRam, key: DigestKey): RamDigests {
-  let opening: Promise<readonly Part[]> | null = null;
+  let partsPromise: Promise<readonly RamPart[]> | null = null;
   const read = async (firstPage: number, pageCount: number): Promise<Digests> => {
-    opening ??= openParts(ram);
+    partsPromise ??= openRamParts(ram);
     const digests: DigestRun[] = [];
-    let first = firstPage;
-    for (const part of await opening) {
+    let firstPageInPart = firstPage;
+    for (const part of await partsPromise) {
       const pages = part.sizeBytes / PAGE_BYTES;
-      const [from, to] = [Math.max(0, first), Math.min(pages, first + pageCount)];
+      const [from, to] = [
+        Math.max(0, firstPageInPart),
+        Math.min(pages, firstPageInPart + pageCount),
+      ];
       if (from < to) digests.push(...(await scanDigests(part, from, to - from, key)));
-      first -= pages;
+      firstPageInPart -= pages;
     }
     return digests;
   };
   return {
-    read: (firstPage, pageCount, done) => complete(() => read(firstPage, pageCount), done),
-    close: () => void opening?.then(closeParts, () => {}),
+    read: (firstPage, pageCount, done) =>
+      completeFromPromise(() => read(firstPage, pageCount), done),
+    close: () => void partsPromise?.then(closeRamParts, () => {}),
   };
 }
 
 /** Fails as the first `read` would. */
 export async function checkRamIsReadable(pid: number, memoryBytes: number): Promise<void> {
-  closeParts(await openParts({ pid, memoryBytes }));
+  closeRamParts(await openRamParts({ pid, memoryBytes }));
 }
 
-function closeParts(parts: readonly Part[]): void {
+function closeRamParts(parts: readonly RamPart[]): void {
   for (const { region } of parts) region?.close();
 }
 
@@ -57,25 +61,25 @@ function closeParts(parts: readonly Part[]): void {
  * Finds the RAM mapping by its size, because a frozen QEMU cannot be queried. Throws
  * `ERR_DWCP_UNSUPPORTED` unless exactly one mapping has that size and is readable.
  */
-async function openParts(ram: QemuRam): Promise<readonly Part[]> {
+async function openRamParts(ram: QemuRam): Promise<readonly RamPart[]> {
   const { pid, memoryBytes, nodes = [], marksDiscarded = false } = ram;
-  const partOf = ({ address, sizeBytes }: Block): Part => ({
+  const partOf = ({ address, sizeBytes }: AddressRange): RamPart => ({
     pid,
     address,
     sizeBytes,
     marksDiscarded,
   });
-  const readable = (block: Block): Part => {
+  const readablePartOf = (block: AddressRange): RamPart => {
     checkReadable(pid, block.address);
     return partOf(block);
   };
-  if (nodes.length > 0) return nodes.map(readable);
+  if (nodes.length > 0) return nodes.map(readablePartOf);
   const [file, otherFile] = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
   if (file !== undefined && otherFile === undefined)
-    return [{ ...partOf(file), region: map(file) }];
-  const [address, otherAddress] = privateMappings(await readSmaps(pid), memoryBytes);
+    return [{ ...partOf(file), region: mapSharedFile(file) }];
+  const [address, otherAddress] = privateRamAddresses(await readSmaps(pid), memoryBytes);
   if (address !== undefined && otherAddress === undefined)
-    return [readable({ address, sizeBytes: memoryBytes })];
+    return [readablePartOf({ address, sizeBytes: memoryBytes })];
   throw ramUnreadableError(pid, 'no single mapping has the size of the RAM');
 }
 
@@ -86,8 +90,11 @@ async function openParts(ram: QemuRam): Promise<readonly Part[]> {
 export function ramAddress(pid: number, memoryBytes: number): bigint | null {
   try {
     const shared = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
-    const own = privateMappings(textOf(`/proc/${pid}/smaps`), memoryBytes);
-    const [address, other] = [...shared.map(({ address }) => address), ...own];
+    const privateAddresses = privateRamAddresses(
+      readTextOrEmpty(`/proc/${pid}/smaps`),
+      memoryBytes,
+    );
+    const [address, other] = [...shared.map(({ address }) => address), ...privateAddresses];
     if (address === undefined || other !== undefined) return null;
     checkReadable(pid, address);
     return address;
@@ -98,7 +105,7 @@ export function ramAddress(pid: number, memoryBytes: number): bigint | null {
 
 /** As `ramAddress`, but null if the RAM is in a shared file. */
 export async function privateRamAddress(pid: number, memoryBytes: number): Promise<bigint | null> {
-  const [address = null, other] = privateMappings(await readSmaps(pid), memoryBytes);
+  const [address = null, other] = privateRamAddresses(await readSmaps(pid), memoryBytes);
   return other === undefined ? address : null;
 }
 
@@ -114,7 +121,7 @@ export function canReachMemory(pid: number): boolean {
   }
 }
 
-function map({ path, sizeBytes }: MappedFile): Region {
+function mapSharedFile({ path, sizeBytes }: MappedFile): Region {
   const fd = openSync(path, constants.O_RDWR);
   try {
     return mapRegion({ fd, sizeBytes, offsetBytes: 0 });
@@ -135,7 +142,7 @@ function checkReadable(pid: number, address: bigint): void {
  * QEMU marks guest RAM as not inherited on fork (flag `dc`), which distinguishes it from a heap of
  * the same size.
  */
-function privateMappings(smaps: string, sizeBytes: number): readonly bigint[] {
+function privateRamAddresses(smaps: string, sizeBytes: number): readonly bigint[] {
   const mappings = smaps.matchAll(/^(\w+)-(\w+) rw-p .*?^VmFlags:(.*?)$/gms);
   return [...mappings].flatMap(([, from, to, flags = '']) => {
     const address = BigInt(`0x${from}`);

@@ -1,19 +1,19 @@
 /** The destination's digests of the pages that it has received. */
-import { keyBytes, pageKernels } from '../../../native.ts';
+import { digestKeyBytes, pageKernels } from '../../../native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /**
  * Returns a copy of `bytes` in which each digest of all ones, that of a page that never arrived, is
- * replaced by the digest at its place in `others`, or by the only one there.
+ * replaced by the digest at its place in `fallbackDigests`, or by the only one there.
  */
-export function fillMissingDigests(bytes: Uint8Array, others: Uint8Array): Uint8Array {
-  const [filled, from] = [asInt32Array(bytes).slice(), asInt32Array(others)];
-  const isOne = others.length === PAGE_DIGEST_BYTES;
+export function fillMissingDigests(bytes: Uint8Array, fallbackDigests: Uint8Array): Uint8Array {
+  const [filled, from] = [asInt32Array(bytes).slice(), asInt32Array(fallbackDigests)];
+  const isSingleDigest = fallbackDigests.length === PAGE_DIGEST_BYTES;
   for (let at = 0; at < filled.length; at += 2) {
     if (filled[at] !== -1 || filled[at + 1] !== -1) continue;
-    filled[at] = from[isOne ? 0 : at] ?? -1;
-    filled[at + 1] = from[isOne ? 1 : at + 1] ?? -1;
+    filled[at] = from[isSingleDigest ? 0 : at] ?? -1;
+    filled[at + 1] = from[isSingleDigest ? 1 : at + 1] ?? -1;
   }
   return new Uint8Array(filled.buffer);
 }
@@ -23,6 +23,6 @@ function asInt32Array(bytes: Uint8Array): Int32Array {
 }
 
 export function digestOfZeros(key: DigestKey): Uint8Array {
-  const digest = pageKernels.digestPage(new Uint8Array(PAGE_BYTES), false, keyBytes(key));
+  const digest = pageKernels.digestPage(new Uint8Array(PAGE_BYTES), false, digestKeyBytes(key));
   return new Uint8Array(BigUint64Array.of(digest).buffer);
 }

@@ -13,8 +13,8 @@ import {
 import type { PageReceiver } from '../../../ports/transport.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import {
+  expandDigests,
   forEachDifference,
-  listDigests,
   perPageRun,
   totalPageCount,
 } from '../../../protocols/migration/digest-runs.ts';
@@ -35,7 +35,7 @@ export class ArrivingMemory {
    * when the source asks which pages are already here; null until then.
    */
   #earlierDigests: Uint8Array | null = null;
-  #zeros: Uint8Array | null = null;
+  #zeroPageDigest: Uint8Array | null = null;
   #receivedDigests: DigestTable | null = null;
   #isClosed = false;
 
@@ -117,15 +117,15 @@ export class ArrivingMemory {
   #withoutQemusWrites(scannedDigests: Digests, firstPage: number): Digests {
     const { isTouchedByQemu } = this.#ram;
     const receivedDigests = this.receivedDigests()(firstPage, totalPageCount(scannedDigests));
-    let judged = null as Uint8Array | null;
+    let correctedDigests = null as Uint8Array | null;
     forEachDifference(receivedDigests, scannedDigests, (index, pageCount, receivedDigest) => {
       for (let at = index; at < index + pageCount; at += 1) {
         if (!isTouchedByQemu?.(firstPage + at)) continue;
-        judged ??= listDigests(scannedDigests);
-        judged.set(receivedDigest, at * PAGE_DIGEST_BYTES);
+        correctedDigests ??= expandDigests(scannedDigests);
+        correctedDigests.set(receivedDigest, at * PAGE_DIGEST_BYTES);
       }
     });
-    return judged === null ? scannedDigests : [perPageRun(judged)];
+    return correctedDigests === null ? scannedDigests : [perPageRun(correctedDigests)];
   }
 
   /**
@@ -147,16 +147,16 @@ export class ArrivingMemory {
    */
   #withEarlierPages(receivedDigests: Digests, firstPage: number): Digests {
     if (this.wasZeroed) {
-      this.#zeros ??= digestOfZeros(this.#digestKey);
-      const zeros = this.#zeros;
+      this.#zeroPageDigest ??= digestOfZeros(this.#digestKey);
+      const zeroPageDigest = this.#zeroPageDigest;
       return receivedDigests.map((run) => ({
         ...run,
-        bytes: fillMissingDigests(run.bytes, zeros),
+        bytes: fillMissingDigests(run.bytes, zeroPageDigest),
       }));
     }
     if (this.#earlierDigests === null) return receivedDigests;
     const earlierDigests = this.#earlierDigests.subarray(firstPage * PAGE_DIGEST_BYTES);
-    return [perPageRun(fillMissingDigests(listDigests(receivedDigests), earlierDigests))];
+    return [perPageRun(fillMissingDigests(expandDigests(receivedDigests), earlierDigests))];
   }
 
   close(): void {

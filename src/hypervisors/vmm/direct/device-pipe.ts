@@ -8,35 +8,35 @@ import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
 
 export class DevicePipe implements Feeder {
-  readonly #incoming: IncomingOptions;
+  readonly #incomingOptions: IncomingOptions;
   readonly #onEvent: FeederOptions['onEvent'];
   #receiver: ByteReceiver | null;
 
-  /** `qemuPath` is null while QEMU is starting. `replace` then opens the pipe. */
+  /** `qemuSocketPath` is null while QEMU is starting. `replace` then opens the pipe. */
   constructor(
     { incoming, onEvent }: Pick<FeederOptions, 'incoming' | 'onEvent'>,
-    qemuPath: string | null,
+    qemuSocketPath: string | null,
   ) {
-    this.#incoming = incoming;
+    this.#incomingOptions = incoming;
     this.#onEvent = onEvent;
-    this.#receiver = qemuPath === null ? null : this.#receive(qemuPath);
+    this.#receiver = qemuSocketPath === null ? null : this.#receive(qemuSocketPath);
   }
 
   /**
    * Whether a replacement QEMU could still receive the whole stream. No bytes are kept for replay,
    * so this is true only until the first byte arrives.
    */
-  get isRepeatable(): boolean {
+  get canFeedReplacement(): boolean {
     return (this.#receiver?.counters().wireBytes ?? 0) === 0;
   }
 
   sendToSource(bytes: Uint8Array): void {
-    this.#incoming.onReturn(bytes);
+    this.#incomingOptions.onReturn(bytes);
   }
 
-  replace(qemuPath: string): void {
+  replace(qemuSocketPath: string): void {
     this.close();
-    this.#receiver = this.#receive(qemuPath);
+    this.#receiver = this.#receive(qemuSocketPath);
   }
 
   fedDigests(): null {
@@ -48,7 +48,7 @@ export class DevicePipe implements Feeder {
   }
 
   #receive(connectPath: string): ByteReceiver {
-    const { link, transferId, epoch } = this.#incoming;
+    const { link, transferId, epoch } = this.#incomingOptions;
     const receiver: ByteReceiver = link.receiveBytes(
       { transferId, epoch, connectPath, windowBytes: WINDOW_BYTES },
       (event) => {

@@ -6,9 +6,9 @@ import { DwcpError } from '../../../util/errors.ts';
 import { awaitOwnLoopTurn } from '../../own-turn.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import type { QmpClient } from '../qmp.ts';
-import { SHARED_RAM } from '../ram-arguments.ts';
+import { SHARED_RAM_EXAMPLE_ARGS } from '../ram-arguments.ts';
 import { thisTrackingHost, trackingProblem } from './host-tracking.ts';
-import { otherWriter } from './other-writers.ts';
+import { findOtherRamWriter } from './other-writers.ts';
 import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
 const KVM_DISABLED_REASON =
@@ -26,10 +26,11 @@ export async function findDirectPathObstacle(
   // Check this setting before checking for shared RAM. With it off, dwcp starts KVM guests without
   // shared RAM, so "no shared RAM" would hide the real cause.
   if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return KVM_DISABLED_REASON;
-  if ('reason' in ram) return `${ram.reason}; for the direct path, start QEMU with: ${SHARED_RAM}`;
+  if ('reason' in ram)
+    return `${ram.reason}; for the direct path, start QEMU with: ${SHARED_RAM_EXAMPLE_ARGS}`;
   const problem = trackingProblem(thisTrackingHost);
   if (problem !== null) return `${problem.reason}. ${problem.fix}`;
-  const writer = await otherWriter(qmp, pid, ram.files);
+  const writer = await findOtherRamWriter(qmp, pid, ram.files);
   if (writer !== null) return writer;
   await awaitOwnLoopTurn();
   return tryTracking(pid, ram.files);

@@ -8,56 +8,56 @@ import { processes } from '../../../native.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { awaitOwnLoopTurn } from '../../own-turn.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
-import { usageOf } from '../memory.ts';
+import { smapsEntriesOf } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';
 import type { RamFile } from './ram-files.ts';
 
-const KERNEL_DEVICES: ReadonlyMap<string, string> = new Map([
+const RAM_WRITING_DEVICE_PATHS: ReadonlyMap<string, string> = new Map([
   ['/dev/vfio/', 'a passed-through device (VFIO)'],
   ['/dev/vhost-vdpa', 'a vhost-vdpa device'],
   ['/dev/vhost-scsi', 'a vhost-scsi device'],
 ]);
 
 /** The types of devices and objects for which QEMU hands the RAM's descriptors to another process. */
-const EXTERNAL_TYPE = /^child<(.*(?:vhost-user|vfio-user|x-pci-proxy).*)>$/;
+const OUT_OF_PROCESS_TYPE = /^child<(.*(?:vhost-user|vfio-user|x-pci-proxy).*)>$/;
 const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/objects'];
 /**
  * The delay before rereading a process's memory map, which may be unreadable for a moment while the
  * process starts.
  */
-const POLL_INTERVAL_MS = 100;
+const MAPS_REREAD_DELAY_MS = 100;
 const INIT_PID = 1;
 /** How long the search may hold the event loop. Listing a QEMU's mappings takes a millisecond. */
-const TURN_MS = 3;
+const TIME_SLICE_MS = 3;
 
 /**
  * Checks whether a device or another process could write to the VM's RAM without going through
  * QEMU. Returns a description of that writer, or null if there is none.
  */
-export async function otherWriter(
+export async function findOtherRamWriter(
   qmp: QmpClient,
   pid: number,
   files: readonly RamFile[],
 ): Promise<string | null> {
-  const device = kernelDevice(pid) ?? (await externalDevice(qmp));
+  const device = findKernelRamWriter(pid) ?? (await findOutOfProcessDevice(qmp));
   if (device !== null) return `${device} writes to its RAM, bypassing QEMU`;
-  const unreadable: number[] = [];
-  let turnEndMs = 0;
-  for (const other of otherPids(pid)) {
-    if (performance.now() > turnEndMs) {
+  const unreadablePids: number[] = [];
+  let sliceEndMs = 0;
+  for (const otherPid of otherPids(pid)) {
+    if (performance.now() > sliceEndMs) {
       await awaitOwnLoopTurn();
-      turnEndMs = performance.now() + TURN_MS;
+      sliceEndMs = performance.now() + TIME_SLICE_MS;
     }
-    const found = mapsAnyRamFile(other, files);
-    if (found === 'yes') return `process ${other} writes to its RAM, bypassing QEMU`;
-    if (found === 'unreadable') unreadable.push(other);
+    const found = mapsAnyRamFile(otherPid, files);
+    if (found === 'yes') return `process ${otherPid} writes to its RAM, bypassing QEMU`;
+    if (found === 'unreadable') unreadablePids.push(otherPid);
   }
-  return hiddenWriterReason(pid, files, unreadable);
+  return hiddenWriterReason(pid, files, unreadablePids);
 }
 
 /** Lists the processes twice, because a writer may fork and exit while the search goes on. */
-function* otherPids(qemu: number): Iterable<number> {
-  const visitedPids = new Set([qemu, process.pid]);
+function* otherPids(qemuPid: number): Iterable<number> {
+  const visitedPids = new Set([qemuPid, process.pid]);
   for (let pass = 0; pass < 2; pass += 1) {
     for (const pid of allPids()) {
       if (visitedPids.has(pid)) continue;
@@ -67,9 +67,9 @@ function* otherPids(qemu: number): Iterable<number> {
   }
 }
 
-function kernelDevice(pid: number): string | null {
+function findKernelRamWriter(pid: number): string | null {
   for (const link of descriptorLinks(pid)) {
-    for (const [prefix, name] of KERNEL_DEVICES) if (link.startsWith(prefix)) return name;
+    for (const [prefix, name] of RAM_WRITING_DEVICE_PATHS) if (link.startsWith(prefix)) return name;
   }
   return null;
 }
@@ -79,14 +79,14 @@ function kernelDevice(pid: number): string | null {
  * RAM; null if there is none. This asks QEMU instead of searching /proc, because that process maps
  * the RAM only once the guest's driver starts, and may be hidden from us.
  */
-async function externalDevice(qmp: QmpClient): Promise<string | null> {
+async function findOutOfProcessDevice(qmp: QmpClient): Promise<string | null> {
   const lists = await Promise.all(
     OBJECT_PARENTS.map((path) =>
       qmp.ask<readonly { readonly type: string }[]>('qom-list', { path }),
     ),
   );
   for (const children of lists) {
-    const types = Array.from(children, ({ type }) => EXTERNAL_TYPE.exec(type)?.[1]);
+    const types = Array.from(children, ({ type }) => OUT_OF_PROCESS_TYPE.exec(type)?.[1]);
     const external = types.find((type) => type !== undefined);
     if (external !== undefined) return `the back-end of its ${external}`;
   }
@@ -125,20 +125,20 @@ function mapsAnyRamFile(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 
 async function hiddenWriterReason(
   pid: number,
   files: readonly RamFile[],
-  unreadable: readonly number[],
+  unreadablePids: readonly number[],
 ): Promise<string | null> {
   // A /proc mounted with hidepid does not even list the processes of other users.
   const isListPartial = !existsSync(`/proc/${INIT_PID}`);
-  if (unreadable.length === 0 && !isListPartial) return null;
+  if (unreadablePids.length === 0 && !isListPartial) return null;
   const linkedFile = files.find(({ path }) => statSync(path).nlink > 0);
   // Ignore the init process: some hosts hide it even from root, and it never emulates a VM's
   // device.
-  let suspects = unreadable.filter((each) => each !== INIT_PID);
-  if (linkedFile !== undefined && suspects.length > 0) {
-    await delay(POLL_INTERVAL_MS);
-    suspects = suspects.filter((each) => mapsAnyRamFile(each, files) !== 'no');
+  let suspectPids = unreadablePids.filter((each) => each !== INIT_PID);
+  if (linkedFile !== undefined && suspectPids.length > 0) {
+    await delay(MAPS_REREAD_DELAY_MS);
+    suspectPids = suspectPids.filter((each) => mapsAnyRamFile(each, files) !== 'no');
   }
-  if (linkedFile !== undefined && (suspects.length > 0 || isListPartial)) {
+  if (linkedFile !== undefined && (suspectPids.length > 0 || isListPartial)) {
     return (
       `the agent may not inspect every process, and any of them could map the file of its RAM "${linkedFile.id}"; ` +
       'run the agent as root, or give a directory as mem-path so that the file has no name'
@@ -153,5 +153,5 @@ async function hiddenWriterReason(
 
 /** Whether another process also maps pages of QEMU's RAM, which `smaps` then counts as shared. */
 async function hasSharedPages(pid: number, files: readonly RamFile[]): Promise<boolean> {
-  return (await usageOf(pid, files)).some((entry) => /^Shared_\w+: +[1-9]/m.test(entry));
+  return (await smapsEntriesOf(pid, files)).some((entry) => /^Shared_\w+: +[1-9]/m.test(entry));
 }

@@ -7,11 +7,11 @@ import { joinRegions, type NativeRegion, trackExternalProcess } from '../../../n
 import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { descriptorLinks, linkOf, workingDirectoryOf } from '../find-process.ts';
-import { childrenOf } from '../inventory.ts';
-import { deviceName, type MappedFile, sharedFiles } from '../memory.ts';
+import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../find-process.ts';
+import { qomChildrenOf } from '../inventory.ts';
+import { formatDeviceNumber, type MappedFile, sharedFiles } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';
-import { HUGETLBFS } from '../ram-arguments.ts';
+import { HUGETLBFS_MAGIC } from '../ram-arguments.ts';
 
 export interface RamFile extends MappedFile {
   /** The id of QEMU's backend object. The destination uses the same id. */
@@ -26,12 +26,12 @@ export type FoundRam =
   { readonly files: readonly RamFile[] } | { readonly reason: string };
 
 const FILE_BACKEND = 'memory-backend-file';
-export const MEMFD = 'memory-backend-memfd';
+export const MEMFD_BACKEND = 'memory-backend-memfd';
 /** From this release on, `x-ignore-shared` covers only `memory-backend-file`. */
-const SENDS_MEMFD = { major: 8, minor: 1 };
+const SENDS_MEMFD_SINCE_VERSION = { major: 8, minor: 1 };
 
 /** An entry of `query-memdev`. QEMU before 6.1 omits `share`. */
-interface Backend {
+interface MemdevInfo {
   readonly id?: string;
   readonly size: number;
   readonly share?: boolean;
@@ -43,12 +43,12 @@ interface Backend {
  */
 export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
   const [backends, objects, addresses] = await Promise.all([
-    qmp.ask<readonly Backend[]>('query-memdev'),
-    childrenOf(qmp, '/objects'),
-    blockAddresses(qmp),
+    qmp.ask<readonly MemdevInfo[]>('query-memdev'),
+    qomChildrenOf(qmp, '/objects'),
+    readRamBlockAddresses(qmp),
   ]);
   const files: RamFile[] = [];
-  let mapped: readonly MappedFile[] | undefined;
+  let mappedFiles: readonly MappedFile[] | undefined;
   for (const { id = '', size: sizeBytes, share } of backends) {
     const path = `/objects/${id}`;
     // A backend that QEMU cannot describe counts as not shared.
@@ -57,20 +57,21 @@ export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
     const notShared = { reason: `its RAM "${id}" is not in a shared file` };
     if (!(share ?? (await get<boolean>('share')))) return notShared;
     const type = objects.find((each) => each.path === path)?.type;
-    if (type === MEMFD && (await sendsMemfd(qmp))) return { reason: memfdReason(id) };
-    if (type !== MEMFD && type !== FILE_BACKEND)
+    if (type === MEMFD_BACKEND && (await alwaysStreamsMemfd(qmp)))
+      return { reason: memfdReason(id) };
+    if (type !== MEMFD_BACKEND && type !== FILE_BACKEND)
       return {
         reason: `its RAM "${id}" is a ${type}, and only a file or a memfd can be shared with dwcp`,
       };
-    mapped ??= sharedFiles(pid);
+    mappedFiles ??= sharedFiles(pid);
     const address = addresses.get(id);
     // The address is best, because the path may be a directory or name another file by now.
     const file =
       address !== undefined
-        ? mapped.find((each) => each.address === address && each.sizeBytes === sizeBytes)
-        : type === MEMFD
-          ? memfdBySize(sizeBytes, mapped)
-          : fileByPath(await get<string>('mem-path'), sizeBytes, pid, mapped);
+        ? mappedFiles.find((each) => each.address === address && each.sizeBytes === sizeBytes)
+        : type === MEMFD_BACKEND
+          ? memfdBySize(sizeBytes, mappedFiles)
+          : fileByPath(await get<string>('mem-path'), sizeBytes, pid, mappedFiles);
     if (file === undefined)
       return { reason: `dwcp cannot tell which of QEMU's files holds its RAM "${id}"` };
     files.push({ ...file, id });
@@ -80,9 +81,12 @@ export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
 }
 
 /** Whether this QEMU sends a shared memfd in its migration stream, whatever it is told. */
-export async function sendsMemfd(qmp: QmpClient): Promise<boolean> {
-  const { qemu } = await qmp.ask<{ qemu: typeof SENDS_MEMFD }>('query-version');
-  return (qemu.major - SENDS_MEMFD.major || qemu.minor - SENDS_MEMFD.minor) >= 0;
+export async function alwaysStreamsMemfd(qmp: QmpClient): Promise<boolean> {
+  const { qemu } = await qmp.ask<{ qemu: typeof SENDS_MEMFD_SINCE_VERSION }>('query-version');
+  return (
+    (qemu.major - SENDS_MEMFD_SINCE_VERSION.major ||
+      qemu.minor - SENDS_MEMFD_SINCE_VERSION.minor) >= 0
+  );
 }
 
 function memfdReason(id: string): string {
@@ -90,9 +94,13 @@ function memfdReason(id: string): string {
 }
 
 /** All of QEMU's memfds have the same name. */
-function memfdBySize(sizeBytes: number, mapped: readonly MappedFile[]): MappedFile | undefined {
-  const matchingFiles = mapped.filter(
-    (file) => file.sizeBytes === sizeBytes && linkOf(file.path).startsWith(`/memfd:${MEMFD}`),
+function memfdBySize(
+  sizeBytes: number,
+  mappedFiles: readonly MappedFile[],
+): MappedFile | undefined {
+  const matchingFiles = mappedFiles.filter(
+    (file) =>
+      file.sizeBytes === sizeBytes && linkTargetOf(file.path).startsWith(`/memfd:${MEMFD_BACKEND}`),
   );
   return matchingFiles.length === 1 ? matchingFiles[0] : undefined;
 }
@@ -106,7 +114,7 @@ export function totalSizeBytes(files: readonly Pick<RamPath, 'sizeBytes'>[]): nu
 }
 
 /** The address in QEMU of each backend's memory, by id. Empty where QEMU is too old to print addresses. */
-async function blockAddresses(qmp: QmpClient): Promise<ReadonlyMap<string, bigint>> {
+async function readRamBlockAddresses(qmp: QmpClient): Promise<ReadonlyMap<string, bigint>> {
   const command = { 'command-line': 'info ramblock' };
   const table = await qmp.ask<string>('human-monitor-command', command).catch(() => '');
   // The columns are name, page size, offset, used, total and address.
@@ -119,22 +127,26 @@ function fileByPath(
   path: string | null,
   sizeBytes: number,
   pid: number,
-  mapped: readonly MappedFile[],
+  mappedFiles: readonly MappedFile[],
 ): MappedFile | undefined {
   if (path === null) return undefined;
-  const pathIdentity = identityOf(path, pid);
-  const same = mapped.filter((file) => `${file.device} ${file.inode}` === pathIdentity);
+  const pathIdentity = deviceAndInodeOf(path, pid);
+  const filesWithSameInode = mappedFiles.filter(
+    (file) => `${file.device} ${file.inode}` === pathIdentity,
+  );
   const matchingFiles =
-    same.length > 0 ? same : mapped.filter((file) => file.sizeBytes === sizeBytes);
+    filesWithSameInode.length > 0
+      ? filesWithSameInode
+      : mappedFiles.filter((file) => file.sizeBytes === sizeBytes);
   const [file] = matchingFiles;
   return matchingFiles.length === 1 && file?.sizeBytes === sizeBytes ? file : undefined;
 }
 
-function identityOf(path: string, pid: number): string | null {
+function deviceAndInodeOf(path: string, pid: number): string | null {
   const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
   try {
     const { dev, ino } = statSync(resolve(workingDirectoryOf(pid), processPath));
-    return `${deviceName(dev)} ${ino}`;
+    return `${formatDeviceNumber(dev)} ${ino}`;
   } catch {
     return null;
   }
@@ -142,8 +154,8 @@ function identityOf(path: string, pid: number): string | null {
 
 /** Maps all RAM files as one contiguous region. */
 function mapRam(files: readonly RamPath[]): NativeRegion {
-  const isCoarse = files.some(({ path }) => statfsSync(path).type === HUGETLBFS);
-  return withOpenFiles(files, (parts) => joinRegions(parts, { isCoarse }));
+  const isOnHugetlbfs = files.some(({ path }) => statfsSync(path).type === HUGETLBFS_MAGIC);
+  return withOpenFiles(files, (parts) => joinRegions(parts, { isCoarse: isOnHugetlbfs }));
 }
 
 export function destinationRam(files: readonly RamPath[]): DestinationRam {
@@ -177,7 +189,7 @@ export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
   const region = mapRam(files);
   try {
     const tracker = withOpenFiles(files, (ranges) =>
-      trackExternalProcess({ pid, ranges, hasOwnTables }),
+      trackExternalProcess({ pid, ranges, usesKvm: hasOwnTables }),
     );
     return { region, tracker };
   } catch (error) {

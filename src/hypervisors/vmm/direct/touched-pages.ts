@@ -3,22 +3,22 @@ import { closeSync, openSync, readSync } from 'node:fs';
 import { type MappedFile, PAGE_BYTES } from '../memory.ts';
 
 const PAGEMAP_ENTRY_BYTES = 8;
-const PRESENT = 1n << 63n;
+const PAGE_PRESENT_BIT = 1n << 63n;
 /** The flags "page of a file" and "mapped only here". The kernel's shared page of zeros has neither. */
-const REAL_PAGE = (1n << 61n) | (1n << 56n);
+const FILE_OR_EXCLUSIVE_PAGE_BITS = (1n << 61n) | (1n << 56n);
 
 /** Whether the process has touched a page. `page` is an index into the concatenation of `files`. */
-export function isTouchedBy(pid: number, files: readonly MappedFile[], page: number): boolean {
+export function isPageTouchedBy(pid: number, files: readonly MappedFile[], page: number): boolean {
   let offset = page * PAGE_BYTES;
   for (const { address, sizeBytes } of files) {
-    if (offset < sizeBytes) return isPresent(pid, address + BigInt(offset));
+    if (offset < sizeBytes) return isPageResident(pid, address + BigInt(offset));
     offset -= sizeBytes;
   }
   return false;
 }
 
 /** Whether the process has memory mapped at `address`. */
-function isPresent(pid: number, address: bigint): boolean {
+function isPageResident(pid: number, address: bigint): boolean {
   const entries = new BigUint64Array(1);
   const position = Number(address / BigInt(PAGE_BYTES)) * PAGEMAP_ENTRY_BYTES;
   const fd = openSync(`/proc/${pid}/pagemap`, 'r');
@@ -27,5 +27,7 @@ function isPresent(pid: number, address: bigint): boolean {
   } finally {
     closeSync(fd);
   }
-  return entries.every((entry) => (entry & PRESENT) !== 0n && (entry & REAL_PAGE) !== 0n);
+  return entries.every(
+    (entry) => (entry & PAGE_PRESENT_BIT) !== 0n && (entry & FILE_OR_EXCLUSIVE_PAGE_BITS) !== 0n,
+  );
 }

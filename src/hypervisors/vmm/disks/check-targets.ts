@@ -6,7 +6,7 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { Target } from '../../../ports/vmm/disk-images.ts';
+import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { dataDirectorySpace } from '../../../protocols/vmm/disks/space.ts';
 import { toDwcpError, toPromise } from '../../../util/promised.ts';
@@ -16,36 +16,41 @@ import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
 import { IMAGE_FILES as files } from './images/files.ts';
 import { ImageRecords } from './images/records.ts';
-import { findTargets, targetError } from './prepare-incoming.ts';
+import { findTargets, toTargetStorageError } from './prepare-incoming.ts';
 import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
 /** Returns what the disks would take of the data directory. Null if none is copied. */
 export async function checkTargets(
   dataDir: string,
   description: GuestDescription,
-  reserved: readonly Target[] = [],
+  reservedTargets: readonly TargetImage[] = [],
   keepsPaths = false,
 ): Promise<DiskSpace | null> {
   const diskParameters = readDiskParameters(
     await requireSameFiles(description, HASH_TIMEOUT_MS.dryRun),
   );
   const view = { files, records: new ImageRecords(dataDir), volumes: realVolumeHost() };
-  const examining = examineTargets(view, diskParameters.copied, description, keepsPaths);
-  const examined = await toPromise<TargetFindings>((done) =>
-    runSteps(view.volumes.clock, examining, done),
+  const examineSteps = examineTargets(view, diskParameters.copied, description, keepsPaths);
+  const targetFindings = await toPromise<TargetFindings>((done) =>
+    runSteps(view.volumes.clock, examineSteps, done),
   );
   // A dry run has no ownership epoch, so use 0. The epoch only affects which blocks would be sent,
   // not whether a destination image is usable.
-  const migration = { vm: description.name, epoch: 0, reserved, keepsPaths };
+  const migration = {
+    vm: description.name,
+    epoch: 0,
+    otherMigrationTargets: reservedTargets,
+    keepsSourcePaths: keepsPaths,
+  };
   try {
-    const targets = findTargets(diskParameters, examined, view, migration);
+    const targets = findTargets(diskParameters, targetFindings, view, migration);
     for (const { file, hasMedium } of targets) {
-      let nearest = file;
-      while (!existsSync(nearest)) nearest = dirname(nearest);
-      accessSync(nearest, hasMedium ? constants.R_OK : constants.W_OK);
+      let existingAncestor = file;
+      while (!existsSync(existingAncestor)) existingAncestor = dirname(existingAncestor);
+      accessSync(existingAncestor, hasMedium ? constants.R_OK : constants.W_OK);
     }
     return targets.length === 0 ? null : dataDirectorySpace(targets, { ...view, ...migration });
   } catch (error) {
-    throw targetError(toDwcpError(error));
+    throw toTargetStorageError(toDwcpError(error));
   }
 }

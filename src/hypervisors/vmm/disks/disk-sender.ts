@@ -30,18 +30,18 @@ export class DiskSender {
   readonly reader: DiskReader;
   readonly #machine: DiskCopy;
   readonly #runner: MachineRunner<CopyTag, CopyInput, CopyEffect>;
-  #done: Completion<void> = () => {};
+  #onTaskDone: Completion<void> = () => {};
 
   constructor({ disk, offer, reader, lane, monitor, clock }: DiskSenderDependencies) {
     this.disk = disk;
     this.offer = offer;
     this.reader = reader;
-    const namesPages = (): boolean => lane.link.codecPolicy().kind !== 'raw';
+    const canSendPageReferences = (): boolean => lane.link.codecPolicy().kind !== 'raw';
     this.#machine = new DiskCopy({
       disk,
       offer,
       epoch: lane.epoch,
-      canSendPageReferences: namesPages,
+      canSendPageReferences: canSendPageReferences,
     });
     const perform = (effect: CopyEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({
@@ -64,7 +64,7 @@ export class DiskSender {
    * have finished.
    */
   run(task: CopyTask, done: Completion<void>): void {
-    this.#done = done;
+    this.#onTaskDone = done;
     this.#runner.send({ type: 'begin', task });
   }
 
@@ -79,13 +79,13 @@ export class DiskSender {
       this.#runner.send({ type: 'answer', tag: 'copy', outcome });
     switch (effect.type) {
       case 'awaitSurvey':
-        return this.reader.awaitSurvey(answer);
+        return this.reader.awaitBlockHashes(answer);
       case 'read':
         return this.reader.read(effect.exportName, effect.wanted, answer);
       case 'awaitLanded':
         return this.reader.awaitWritten(answer);
       case 'finish':
-        return this.#done(effect.outcome);
+        return this.#onTaskDone(effect.outcome);
     }
   }
 }

@@ -10,14 +10,14 @@ import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import {
-  describeDisk,
-  filesToSample,
+  filesToFingerprint,
   type Medium,
   selectDisks,
+  toCopiedDisk,
 } from '../../../protocols/vmm/disks/selection.ts';
-import { type SourceFiles, storedImage } from '../../../protocols/vmm/disks/stored-image.ts';
+import { resolveStoredImage, type SourceFiles } from '../../../protocols/vmm/disks/stored-image.ts';
 import { call, type Steps } from '../../../util/steps.ts';
-import { type DriveDefinition, idOf, type MediumDefinition } from '../definition.ts';
+import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../definition.ts';
 import { resolveImagePath } from '../inventory.ts';
 
 export interface SourceDrives {
@@ -25,31 +25,47 @@ export interface SourceDrives {
   readonly files: ImageFiles;
   readonly drives: readonly DriveDefinition[];
   /** The disk files that the operator declared to be on storage that all hosts share. */
-  readonly declared: ReadonlySet<string>;
+  readonly declaredSharedFiles: ReadonlySet<string>;
   /** The directory against which relative paths resolve. */
   readonly workingDirectory?: string;
-  readonly lost?: SourceFiles['lost'];
+  readonly lost?: SourceFiles['unlinkedFilePaths'];
 }
 
 export function* findDisks(
-  { process, files, drives, declared, workingDirectory = '/', lost = new Map() }: SourceDrives,
+  {
+    process,
+    files,
+    drives,
+    declaredSharedFiles,
+    workingDirectory = '/',
+    lost = new Map(),
+  }: SourceDrives,
   options: MigrationRequestOptions,
 ): Steps<DiskParameters> {
   const nodes = parseBlockNodes(
     yield* call((done) => process.execute('query-named-block-nodes', {}, done)),
   );
-  const paths = { resolve: (file: string) => resolveImagePath(file, workingDirectory), lost };
+  const paths = {
+    resolve: (file: string) => resolveImagePath(file, workingDirectory),
+    unlinkedFilePaths: lost,
+  };
   const media = new Map<string, Medium>();
-  for (const [name, medium] of mediaOf(drives)) media.set(name, storedImage(medium, nodes, paths));
-  const source = { media, nodes, declared: new Set([...declared].map(imageFile)), files };
-  const { copied, shared } = selectDisks(source, withPlainPaths(options));
+  for (const [name, medium] of mediaByDiskName(drives))
+    media.set(name, resolveStoredImage(medium, nodes, paths));
+  const source = {
+    media,
+    nodes,
+    declaredSharedFiles: new Set([...declaredSharedFiles].map(imageFile)),
+    files,
+  };
+  const { copied, shared } = selectDisks(source, withAbsoluteDiskPaths(options));
   const fingerprints = yield* call<ImageFingerprints>((done) =>
-    files.sample(copied.flatMap(filesToSample), done),
+    files.sample(copied.flatMap(filesToFingerprint), done),
   );
-  return { copied: copied.map((disk) => describeDisk(disk, fingerprints, files)), shared };
+  return { copied: copied.map((disk) => toCopiedDisk(disk, fingerprints, files)), shared };
 }
 
-function withPlainPaths({
+function withAbsoluteDiskPaths({
   diskChoices = {},
   ...options
 }: MigrationRequestOptions): MigrationRequestOptions {
@@ -60,19 +76,21 @@ function withPlainPaths({
 }
 
 /** The media keyed by disk name. Names are sanitised because they become file names. */
-function mediaOf(drives: readonly DriveDefinition[]): ReadonlyMap<string, MediumDefinition> {
+function mediaByDiskName(
+  drives: readonly DriveDefinition[],
+): ReadonlyMap<string, MediumDefinition> {
   const media = new Map<string, MediumDefinition>();
   for (const { name, medium } of drives) {
     if (medium === null) continue;
     // A device without an id is named after its block node.
-    const id = idOf(name).startsWith('/') ? medium.nodeName : idOf(name);
-    let letters =
+    const id = deviceIdOf(name).startsWith('/') ? medium.nodeName : deviceIdOf(name);
+    let diskName =
       id
         .replace(/[^\w.-]/g, '_')
         .replace(/^[._-]+/, '')
         .slice(0, 48) || 'disk';
-    while (media.has(letters)) letters += '_';
-    media.set(letters, medium);
+    while (media.has(diskName)) diskName += '_';
+    media.set(diskName, medium);
   }
   return media;
 }

@@ -11,15 +11,19 @@ import type {
 import type { DiskHost, ProcessDisks } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
-import { laneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
+import { diskLaneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
 import { markImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
-import { removeLeftovers, startServer, stopServer } from '../../../protocols/vmm/disks/server.ts';
+import {
+  cleanUpAfterDiskCopy,
+  startNbdServer,
+  stopNbdServer,
+} from '../../../protocols/vmm/disks/server.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { readOutgoingDisks } from '../disk-parameters.ts';
 import { runDialogue } from '../run-dialogue.ts';
 import { DiskSender } from './disk-sender.ts';
-import { applyChanges } from './image-changes.ts';
+import { applyImageChanges } from './image-changes.ts';
 import { OutgoingWithDisks } from './outgoing.ts';
 
 export interface GuestDisksDependencies {
@@ -28,7 +32,7 @@ export interface GuestDisksDependencies {
   readonly process: QemuProcess | null;
   readonly clock: Clock;
   readonly host: DiskHost;
-  readonly kernel: ProcessDisks;
+  readonly processDisks: ProcessDisks;
   readonly description: GuestDescription;
 }
 
@@ -39,9 +43,9 @@ export class GuestDisks implements SourceDisks {
     this.#dependencies = dependencies;
   }
 
-  settle(): void {
-    const { host, kernel, description } = this.#dependencies;
-    applyChanges(host, markImagesCurrent(description.name, kernel.openFiles(), host));
+  recordImagesHere(): void {
+    const { host, processDisks, description } = this.#dependencies;
+    applyImageChanges(host, markImagesCurrent(description.name, processDisks.openFiles(), host));
   }
 
   /**
@@ -49,18 +53,18 @@ export class GuestDisks implements SourceDisks {
    * server.
    */
   startServer(done: Completion<void>): void {
-    const { monitor, kernel } = this.#dependencies;
-    runDialogue(monitor, startServer(kernel.socketPath, kernel.hasSocket()), done);
+    const { monitor, processDisks } = this.#dependencies;
+    runDialogue(monitor, startNbdServer(processDisks.socketPath, processDisks.hasSocket()), done);
   }
 
-  tryServer(done: Completion<void>): void {
-    this.startServer((started) => (started.ok ? this.stopServer(done) : done(started)));
+  probeNbdServer(done: Completion<void>): void {
+    this.startServer((started) => (started.ok ? this.stopNbdServer(done) : done(started)));
   }
 
-  stopServer(done: Completion<void>): void {
+  stopNbdServer(done: Completion<void>): void {
     runDialogue(
       this.#dependencies.monitor,
-      stopServer(this.#dependencies.kernel.hasSocket()),
+      stopNbdServer(this.#dependencies.processDisks.hasSocket()),
       done,
     );
   }
@@ -68,7 +72,7 @@ export class GuestDisks implements SourceDisks {
   removeLeftovers(done: Completion<void>): void {
     runDialogue(
       this.#dependencies.monitor,
-      removeLeftovers(this.#dependencies.kernel.hasSocket()),
+      cleanUpAfterDiskCopy(this.#dependencies.processDisks.hasSocket()),
       done,
     );
   }
@@ -85,16 +89,16 @@ export class GuestDisks implements SourceDisks {
     options: OutgoingOptions,
     openMemory: (done: Completion<OutgoingMigration>) => void,
   ): Steps<OutgoingMigration> {
-    const { monitor, clock, host, kernel } = this.#dependencies;
+    const { monitor, clock, host, processDisks } = this.#dependencies;
     const disks = readOutgoingDisks(options);
-    const stopServer = (done: Completion<void>): void => this.stopServer(done);
+    const stopServer = (done: Completion<void>): void => this.stopNbdServer(done);
     const senders: DiskSender[] = [];
     host.records.prepare(this.#dependencies.description.name);
     yield* call<void>((done) => this.startServer(done));
     try {
       for (const [index, outgoing] of disks.entries()) {
-        const lane = laneOf(options, index);
-        const reader = host.openReader(outgoing, lane, kernel.socketPath);
+        const lane = diskLaneOf(options, index);
+        const reader = host.openReader(outgoing, lane, processDisks.socketPath);
         senders.push(new DiskSender({ ...outgoing, lane, reader, monitor, clock }));
       }
       const memory = yield* call(openMemory);

@@ -3,7 +3,7 @@
  * migration back to the previous host copies only those. Call after the VM has loaded and before it
  * runs.
  */
-import type { Target } from '../../../ports/vmm/disk-images.ts';
+import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import {
   command,
   type Dialogue,
@@ -17,7 +17,7 @@ import {
 } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { parseDrives } from '../inventory.ts';
 
-export function* addHomeBitmaps(targets: readonly Target[], epoch: number): Dialogue<void> {
+export function* addHomeBitmaps(targets: readonly TargetImage[], epoch: number): Dialogue<void> {
   const media = parseDrives(yield* runCommand('query-block'), '/').flatMap(
     ({ medium }) => medium ?? [],
   );

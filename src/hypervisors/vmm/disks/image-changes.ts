@@ -8,8 +8,8 @@ import type { Completion } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 
 /** Throws at the first change that fails. */
-export function applyChanges(store: ImageStore, changes: readonly ImageChange[]): void {
-  for (const change of changes) apply(store, change);
+export function applyImageChanges(store: ImageStore, changes: readonly ImageChange[]): void {
+  for (const change of changes) applyChange(store, change);
 }
 
 /** For a paused VM: writes the records that `decide` returns, together and without blocking. */
@@ -24,7 +24,7 @@ export function writeRecords(
   return null;
 }
 
-function apply({ files, records }: ImageStore, change: ImageChange): void {
+function applyChange({ files, records }: ImageStore, change: ImageChange): void {
   switch (change.type) {
     case 'writeRecord':
       return records.write(change.record);

@@ -13,7 +13,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, DiskWriter } from '../../../ports/vmm/disk-host.ts';
-import type { Target } from '../../../ports/vmm/disk-images.ts';
+import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import type { DiskOffer } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
@@ -23,7 +23,7 @@ import {
   pageRegionsOf,
   regionIndexAt,
 } from '../../../protocols/migration/page-space.ts';
-import { laneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
+import { diskLaneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
 import {
   IncomingDisks,
   type IncomingEffect,
@@ -31,7 +31,7 @@ import {
   type IncomingTask,
   type Takeover,
 } from '../../../protocols/vmm/disks/incoming.ts';
-import { watchTarget } from '../../../protocols/vmm/disks/intact.ts';
+import { createTargetIntactCheck } from '../../../protocols/vmm/disks/intact.ts';
 import {
   dropImage,
   keepForRetry,
@@ -55,16 +55,16 @@ import {
 import { attempt } from '../../../util/steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import { runDialogue } from '../run-dialogue.ts';
-import { forAll, forAllSettled } from './fan-out.ts';
+import { forAllDisks, forAllDisksSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
-import { applyChanges, writeRecords } from './image-changes.ts';
+import { applyImageChanges, writeRecords } from './image-changes.ts';
 
 /**
  * An image on this host that receives one of the VM's disks. It is reserved for this migration and
  * open.
  */
 export interface OpenTarget {
-  readonly target: Target;
+  readonly target: TargetImage;
   readonly writer: DiskWriter;
   readonly offer: DiskOffer;
 }
@@ -83,7 +83,7 @@ export interface IncomingWithDisksDependencies {
   readonly host: DiskHost;
   readonly clock: Clock;
   /** The targets on this host that have space reserved. These disks leave it when they are closed. */
-  readonly reserved: Set<Target>;
+  readonly reservedTargets: Set<TargetImage>;
 }
 
 export class IncomingWithDisks implements IncomingGuest {
@@ -94,18 +94,21 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly #dependencies: IncomingWithDisksDependencies;
   readonly #regions: readonly PageRegion[];
   readonly #runner: MachineRunner<never, IncomingInput, IncomingEffect>;
-  readonly #waiting = { loaded: [] as Completion<void>[], discarded: [] as Completion<void>[] };
+  readonly #pendingCallbacks = {
+    loaded: [] as Completion<void>[],
+    discarded: [] as Completion<void>[],
+  };
   readonly #readySignal: Closable | null = null;
-  readonly #space: SpaceView;
+  readonly #spaceView: SpaceView;
   /** The space that each image took when it was opened. */
-  readonly #usedBytes: readonly number[];
+  readonly #initialUsedBytes: readonly number[];
   readonly #targetChecks: readonly (() => void)[];
   /** The source has sent everything, so the images could become the only current ones. */
   #mayBeComplete = false;
   #onArrived: Completion<Guest> = () => {};
   #onSuspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
-  #settling: Closable | null = null;
+  #currentRecordsWrite: Closable | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
@@ -117,9 +120,9 @@ export class IncomingWithDisks implements IncomingGuest {
     this.keepsPages = memory.keepsPages ?? false;
     if (memory.hashReceived) this.hashReceived = memory.hashReceived.bind(memory);
     if (memory.suspend) this.suspend = (done) => this.#suspend(done);
-    this.#space = { files: host.files, records: host.records, vm: dependencies.migration.vm };
-    this.#usedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
-    this.#targetChecks = disks.map(({ target }) => watchTarget(target, host.files));
+    this.#spaceView = { files: host.files, records: host.records, vm: dependencies.migration.vm };
+    this.#initialUsedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
+    this.#targetChecks = disks.map(({ target }) => createTargetIntactCheck(target, host.files));
     this.#regions = pageRegionsOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
@@ -127,11 +130,14 @@ export class IncomingWithDisks implements IncomingGuest {
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'transferFailed', error });
     for (const [index, { writer }] of disks.entries())
-      writer.receive(laneOf(options, index), onFailure);
+      writer.receive(diskLaneOf(options, index), onFailure);
     if (offers.some(({ isSurveyed }) => isSurveyed)) {
-      this.#readySignal = host.awaitReadySignal(laneOf(options, disks.length), (readySignal) => {
-        return readySignal.ok ? this.#runner.send({ type: 'cue' }) : onFailure(readySignal.error);
-      });
+      this.#readySignal = host.awaitReadySignal(
+        diskLaneOf(options, disks.length),
+        (readySignal) => {
+          return readySignal.ok ? this.#runner.send({ type: 'cue' }) : onFailure(readySignal.error);
+        },
+      );
     }
     this.#runner.send({ type: 'start' });
   }
@@ -146,9 +152,9 @@ export class IncomingWithDisks implements IncomingGuest {
 
   recheck(done: Completion<void>): void {
     const { memory, clock } = this.#dependencies;
-    const intact = this.#checkTargets();
-    if (intact.ok && memory.recheck) memory.recheck(done);
-    else clock.setTimer(clock.nowUs(), () => done(intact));
+    const targetCheck = this.#checkTargets();
+    if (targetCheck.ok && memory.recheck) memory.recheck(done);
+    else clock.setTimer(clock.nowUs(), () => done(targetCheck));
   }
 
   #checkTargets(): Outcome<void> {
@@ -159,7 +165,7 @@ export class IncomingWithDisks implements IncomingGuest {
 
   loaded(done: Completion<void>): void {
     this.#mayBeComplete = true;
-    this.#waiting.loaded.push(done);
+    this.#pendingCallbacks.loaded.push(done);
     this.#runner.send({ type: 'load' });
   }
 
@@ -192,13 +198,13 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   detach(): void {
-    this.#settling?.close();
+    this.#currentRecordsWrite?.close();
     this.#runner.send({ type: 'detach' });
     this.#dependencies.memory.detach?.();
   }
 
   discard(done: Completion<void>): void {
-    this.#waiting.discarded.push(done);
+    this.#pendingCallbacks.discarded.push(done);
     this.#runner.send({ type: 'discard' });
   }
 
@@ -237,43 +243,43 @@ export class IncomingWithDisks implements IncomingGuest {
         return options.onFailure(effect.error);
       case 'loaded':
       case 'discarded':
-        for (const done of this.#waiting[effect.type].splice(0)) done(effect.outcome);
+        for (const done of this.#pendingCallbacks[effect.type].splice(0)) done(effect.outcome);
     }
   }
 
   /** Keeps the image of a failed migration for a retry, unless it fills its file system. */
-  #keepPartialImage(target: Target): void {
+  #keepPartialImage(target: TargetImage): void {
     const { host, migration } = this.#dependencies;
     const isPartial = !this.#mayBeComplete;
-    if (isPartial && isPartialImageTooLarge(target, this.#space))
-      applyChanges(host, dropImage(target.file));
-    else applyChanges(host, keepForRetry(target, migration, host.files, isPartial));
+    if (isPartial && isPartialImageTooLarge(target, this.#spaceView))
+      applyImageChanges(host, dropImage(target.file));
+    else applyImageChanges(host, keepForRetry(target, migration, host.files, isPartial));
   }
 
   #flush(done: Completion<void>): void {
     const { disks, clock } = this.#dependencies;
     const spaceCheck = attempt(() => {
       for (const [at, { target }] of disks.entries())
-        checkAgentSpaceReserve(target, this.#usedBytes[at] ?? 0, this.#space);
+        checkAgentSpaceReserve(target, this.#initialUsedBytes[at] ?? 0, this.#spaceView);
     });
-    if (spaceCheck.ok) forAll(disks, ({ writer }, flushed) => writer.flush(flushed), done);
+    if (spaceCheck.ok) forAllDisks(disks, ({ writer }, flushed) => writer.flush(flushed), done);
     else clock.setTimer(clock.nowUs(), () => done(spaceCheck));
   }
 
   #run(task: IncomingTask, done: Completion<void>): void {
-    const { memory, disks, migration, host, reserved } = this.#dependencies;
+    const { memory, disks, migration, host, reservedTargets } = this.#dependencies;
     const targets = disks.map(({ target }) => target);
     switch (task) {
       case 'survey':
-        return forAll(disks, survey, done);
+        return forAllDisks(disks, surveyIfOffered, done);
       case 'flush':
         return this.#flush(done);
       case 'closeImages':
         this.#flushTimer?.cancel();
         this.#readySignal?.close();
-        this.#settling?.close();
-        for (const target of targets) reserved.delete(target);
-        return forAllSettled(disks, ({ writer }, closed) => writer.close(closed), done);
+        this.#currentRecordsWrite?.close();
+        for (const target of targets) reservedTargets.delete(target);
+        return forAllDisksSettled(disks, ({ writer }, closed) => writer.close(closed), done);
       case 'loadMemory':
         return memory.loaded((loaded) => done(loaded.ok ? this.#checkTargets() : loaded));
       case 'addHomeBitmaps':
@@ -281,7 +287,7 @@ export class IncomingWithDisks implements IncomingGuest {
         return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
-        this.#settling = writeRecords(
+        this.#currentRecordsWrite = writeRecords(
           host,
           () => markImagesCurrent(migration.vm, files, host),
           done,
@@ -304,7 +310,7 @@ export class IncomingWithDisks implements IncomingGuest {
  * blocks. No hashes are sent for the unchanged image that the VM left here earlier, because the
  * source has a dirty bitmap of all writes since then.
  */
-function survey({ writer, offer }: OpenTarget, done: Completion<void>): void {
-  if (offer.isSurveyed) writer.survey(offer.holds !== 'departure', done);
+function surveyIfOffered({ writer, offer }: OpenTarget, done: Completion<void>): void {
+  if (offer.isSurveyed) writer.sendBlockHashes(offer.holds !== 'departure', done);
   else done(succeeded(undefined));
 }

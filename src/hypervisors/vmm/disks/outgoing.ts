@@ -20,7 +20,7 @@ import {
   pageRegionsOf,
   regionIndexAt,
 } from '../../../protocols/migration/page-space.ts';
-import { laneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
+import { diskLaneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
 import {
   OutgoingDisks,
   type OutgoingEffect,
@@ -32,8 +32,8 @@ import { type Completion, type Outcome, succeeded } from '../../../util/errors.t
 import { attempt, runSteps } from '../../../util/steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
-import { forAll } from './fan-out.ts';
-import { applyChanges, writeRecords } from './image-changes.ts';
+import { forAllDisks } from './fan-out.ts';
+import { applyImageChanges, writeRecords } from './image-changes.ts';
 import { recordVacatedDevices } from './target-evidence.ts';
 
 export interface OutgoingWithDisksDependencies {
@@ -60,12 +60,12 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly #regions: readonly PageRegion[];
   readonly #machine: OutgoingDisks;
   readonly #runner: MachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
-  readonly #images = new Map<DiskSender, SourceImage>();
-  readonly #aborts: Completion<void>[] = [];
+  readonly #sourceImages = new Map<DiskSender, SourceImage>();
+  readonly #abortCallbacks: Completion<void>[] = [];
   #onRoundReport: Completion<RoundReport> = () => {};
   #onFrozen: Completion<void> = () => {};
   #readySignal: Closable | null = null;
-  #departure: Closable | null = null;
+  #outdatedRecordsWrite: Closable | null = null;
 
   constructor(dependencies: OutgoingWithDisksDependencies) {
     const { memory, senders, description, options, process, clock } = dependencies;
@@ -100,10 +100,10 @@ export class OutgoingWithDisks implements OutgoingMigration {
       return { file: offer.file, wireBytes: reader.counters().wireBytes };
     });
     // Memory is sent only after the first pass over the disks, so until then all of it remains.
-    const waiting = this.#machine.isFirstPassAcknowledged
+    const unsentMemory = this.#machine.isFirstPassAcknowledged
       ? {}
       : { remainingBytes: this.#memoryBytes };
-    return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
+    return senders.reduce(addDiskProgress, { ...memory.progress(), ...unsentMemory, disks });
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
@@ -121,13 +121,14 @@ export class OutgoingWithDisks implements OutgoingMigration {
     const index = regionIndexAt(this.#regions, firstPage);
     const sender = senders[index - 1];
     if (sender === undefined) return memory.digests(firstPage, pageCount, done);
-    const image = this.#images.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
-    this.#images.set(sender, image);
+    const image =
+      this.#sourceImages.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
+    this.#sourceImages.set(sender, image);
     image.digests(firstPage - (this.#regions[index]?.firstPage ?? 0), pageCount, done);
   }
 
   abort(done: Completion<void>): void {
-    this.#aborts.push(done);
+    this.#abortCallbacks.push(done);
     this.#runner.send({ type: 'abort' });
   }
 
@@ -166,11 +167,11 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'memory':
         return memory[effect.request](answer);
       case 'disks':
-        return forAll(senders, (sender, done) => sender.run(effect.task, done), answer);
+        return forAllDisks(senders, (sender, done) => sender.run(effect.task, done), answer);
       case 'sendCue':
         return this.#sendReadySignal(answer);
       case 'noteDeparture':
-        this.#departure = writeRecords(
+        this.#outdatedRecordsWrite = writeRecords(
           host,
           () => markImagesOutdated(disks, migration, host.files),
           answer,
@@ -179,7 +180,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'revokeDeparture': {
         const files = disks.map(({ file }) => file);
         return answer(
-          attempt(() => applyChanges(host, markImagesCurrent(migration.vm, files, host))),
+          attempt(() => applyImageChanges(host, markImagesCurrent(migration.vm, files, host))),
         );
       }
       case 'cleanUp':
@@ -192,7 +193,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
         this.#runner.stopListening();
         this.#readySignal?.close();
         // A mark must not appear after an abort has looked for marks to revoke.
-        this.#departure?.close();
+        this.#outdatedRecordsWrite?.close();
         for (const sender of senders) sender.close();
         return;
       case 'report':
@@ -200,13 +201,15 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'fenced':
         return this.#onFrozen(effect.outcome);
       case 'aborted':
-        for (const done of this.#aborts.splice(0)) done(effect.outcome);
+        for (const done of this.#abortCallbacks.splice(0)) done(effect.outcome);
     }
   }
 
   #sendReadySignal(done: Completion<void>): void {
     const { host, options, senders } = this.#dependencies;
-    const readySignal = attempt(() => host.sendReadySignal(laneOf(options, senders.length), done));
+    const readySignal = attempt(() =>
+      host.sendReadySignal(diskLaneOf(options, senders.length), done),
+    );
     if (readySignal.ok) this.#readySignal = readySignal.value;
     else done(readySignal);
   }
@@ -234,13 +237,13 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   #closeImages(done: Completion<void>): void {
-    const images = [...this.#images.values()];
-    this.#images.clear();
-    forAll(images, (image, closed) => image.close(closed), done);
+    const images = [...this.#sourceImages.values()];
+    this.#sourceImages.clear();
+    forAllDisks(images, (image, closed) => image.close(closed), done);
   }
 }
 
-function withDisk(sum: TransferProgress, sender: DiskSender): TransferProgress {
+function addDiskProgress(sum: TransferProgress, sender: DiskSender): TransferProgress {
   const disk = sender.reader.counters();
   return {
     ...sum,

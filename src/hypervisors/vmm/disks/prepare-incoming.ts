@@ -6,7 +6,7 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
-import type { ImageView, PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
+import type { ImageView, PlacedImage, TargetImage } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import {
   DiskPreparation,
@@ -18,13 +18,13 @@ import {
   releaseImage,
   reserveImage,
 } from '../../../protocols/vmm/disks/records.ts';
-import { reclaimSpace } from '../../../protocols/vmm/disks/space.ts';
+import { selectImagesToReclaim } from '../../../protocols/vmm/disks/space.ts';
 import {
   chooseTargets,
+  diskOfferOf,
   matchLocalFiles,
-  offerOf,
   type TargetContext,
-  verifyShared,
+  verifySharedDisk,
 } from '../../../protocols/vmm/disks/targets.ts';
 import {
   type Completion,
@@ -35,8 +35,8 @@ import {
 } from '../../../util/errors.ts';
 
 import { attempt, callCatching, runSteps } from '../../../util/steps.ts';
-import { forAllSettled } from './fan-out.ts';
-import { applyChanges } from './image-changes.ts';
+import { forAllDisksSettled } from './fan-out.ts';
+import { applyImageChanges } from './image-changes.ts';
 import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
 import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
@@ -46,7 +46,7 @@ export interface PreparationDependencies {
   readonly parameters: DiskParameters;
   readonly options: IncomingOptions;
   /** The targets of all migrations that are writing disks on this host. */
-  readonly reserved: Set<Target>;
+  readonly reservedTargets: Set<TargetImage>;
   /** Whether a disk keeps its path by default, instead of going to the data directory. */
   readonly keepsPaths?: boolean;
   /** Starts the destination QEMU on this host's images. */
@@ -60,7 +60,7 @@ export function prepareWithDisks(
   dependencies: PreparationDependencies,
   done: Completion<IncomingGuest>,
 ): void {
-  new Preparation(dependencies, done).step(succeeded(undefined));
+  new IncomingPreparation(dependencies, done).step(succeeded(undefined));
 }
 
 /**
@@ -72,8 +72,8 @@ export function findTargets(
   { fingerprints, evidence }: TargetFindings,
   { files, records }: ImageView,
   migration: Omit<TargetContext, keyof ImageView | 'evidence'>,
-): readonly Target[] {
-  for (const disk of shared) verifyShared(disk, files);
+): readonly TargetImage[] {
+  for (const disk of shared) verifySharedDisk(disk, files);
   const incoming = copied.map((disk) => matchLocalFiles(disk, fingerprints, records));
   return chooseTargets(incoming, { ...migration, files, records, evidence });
 }
@@ -82,10 +82,10 @@ export function findTargets(
  * Converts a system call error on a destination image into `ERR_DWCP_STORAGE` with a hint. Other
  * errors are returned unchanged.
  */
-export function targetError(error: DwcpError): DwcpError {
+export function toTargetStorageError(error: DwcpError): DwcpError {
   const { cause } = error;
-  const isUncoded = error.code === 'ERR_DWCP_GUEST_FAILED';
-  if (!isUncoded || !(cause instanceof Error) || !('syscall' in cause)) return error;
+  const isGenericError = error.code === 'ERR_DWCP_GUEST_FAILED';
+  if (!isGenericError || !(cause instanceof Error) || !('syscall' in cause)) return error;
   return new DwcpError(
     'ERR_DWCP_STORAGE',
     `cannot prepare the target image of a disk: ${cause.message}`,
@@ -96,12 +96,12 @@ export function targetError(error: DwcpError): DwcpError {
   );
 }
 
-class Preparation {
+class IncomingPreparation {
   readonly #dependencies: PreparationDependencies;
   readonly #done: Completion<IncomingGuest>;
   readonly #machine: DiskPreparation;
   readonly #migration: MigrationIdentity;
-  readonly #claimedTargets: Target[] = [];
+  readonly #claimedTargets: TargetImage[] = [];
   readonly #openTargets: OpenTarget[] = [];
   #targetFindings: TargetFindings = { fingerprints: new Map(), evidence: new Map() };
   #memory: IncomingMemory | null = null;
@@ -120,7 +120,7 @@ class Preparation {
   }
 
   #perform(effect: PreparationEffect): void {
-    const { host, reserved } = this.#dependencies;
+    const { host, reservedTargets } = this.#dependencies;
     const next = (outcome: Outcome<unknown>): void => this.step(outcome);
     switch (effect.type) {
       case 'sample':
@@ -128,52 +128,62 @@ class Preparation {
       case 'claim':
         return next(attempt(() => this.#claim()));
       case 'open':
-        return this.#open(this.#claimedTargets[effect.disk] as Target);
+        return this.#open(this.#claimedTargets[effect.disk] as TargetImage);
       case 'launch':
         return this.#launch();
       case 'connect':
         return next(attempt(() => this.#connect(this.#memory as IncomingMemory)));
       case 'close':
-        return forAllSettled(this.#openTargets, ({ writer }, closed) => writer.close(closed), next);
+        return forAllDisksSettled(
+          this.#openTargets,
+          ({ writer }, closed) => writer.close(closed),
+          next,
+        );
       case 'discard':
         return this.#memory === null ? next(succeeded(undefined)) : this.#memory.discard(next);
       case 'unclaim':
         for (const target of this.#claimedTargets) {
-          reserved.delete(target);
-          attempt(() => applyChanges(host, releaseImage(target, host.files)));
+          reservedTargets.delete(target);
+          attempt(() => applyImageChanges(host, releaseImage(target, host.files)));
         }
         return next(succeeded(undefined));
       case 'finish':
-        if (!effect.outcome.ok) return this.#done(failed(targetError(effect.outcome.error)));
+        if (!effect.outcome.ok)
+          return this.#done(failed(toTargetStorageError(effect.outcome.error)));
         return this.#done(succeeded(this.#incoming as IncomingGuest));
     }
   }
 
   #examine(): void {
     const { host, clock, parameters, options, keepsPaths = false } = this.#dependencies;
-    const examining = examineTargets(host, parameters.copied, options.description, keepsPaths);
-    runSteps(clock, examining, (examined) => {
-      if (examined.ok) this.#targetFindings = examined.value;
-      this.step(examined);
+    const examineSteps = examineTargets(host, parameters.copied, options.description, keepsPaths);
+    runSteps(clock, examineSteps, (findingsOutcome) => {
+      if (findingsOutcome.ok) this.#targetFindings = findingsOutcome.value;
+      this.step(findingsOutcome);
     });
   }
 
   #claim(): void {
-    const { host, parameters, options, reserved, keepsPaths = false } = this.#dependencies;
-    const resumes = options.former === undefined ? null : options.migrationId;
-    const arrival = { ...this.#migration, resumes, keepsPaths, reserved: [...reserved] };
+    const { host, parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
+    const resumedMigrationId = options.former === undefined ? null : options.migrationId;
+    const arrival = {
+      ...this.#migration,
+      resumedMigrationId,
+      keepsSourcePaths: keepsPaths,
+      otherMigrationTargets: [...reservedTargets],
+    };
     const targets = findTargets(parameters, this.#targetFindings, host, arrival);
     const { files, records } = host;
-    for (const { file } of reclaimSpace(targets, { ...arrival, files, records }))
-      applyChanges(host, dropImage(file));
+    for (const { file } of selectImagesToReclaim(targets, { ...arrival, files, records }))
+      applyImageChanges(host, dropImage(file));
     for (const target of targets) {
       this.#claimedTargets.push(target);
-      reserved.add(target);
-      applyChanges(host, reserveImage(target, this.#migration, host.files));
+      reservedTargets.add(target);
+      applyImageChanges(host, reserveImage(target, this.#migration, host.files));
     }
   }
 
-  #open(target: Target): void {
+  #open(target: TargetImage): void {
     const { host, options } = this.#dependencies;
     host.openWriter(target, options.digestKey, (opened) => {
       if (opened.ok) {
@@ -181,7 +191,7 @@ class Preparation {
         this.#openTargets.push({
           target,
           writer,
-          offer: offerOf(target, writer, options.verify !== 'off'),
+          offer: diskOfferOf(target, writer, options.verify !== 'off'),
         });
       }
       this.step(opened);

@@ -4,19 +4,19 @@
  */
 import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { StorageOffer, TransferName } from '../../../ports/transport.ts';
-import { formatNodes, imageFile } from '../../../protocols/vmm/disks/image-names.ts';
-import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { formatDriverNodesOf, imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import type { DriveDefinition } from '../definition.ts';
 import { secretSchema } from '../disk-parameters.ts';
 
-const FILES_MAX = 16;
+const OFFERED_FILES_MAX = 16;
 const READ_TIMEOUT_MS = 250;
 /**
  * How much the source may read to index the disks. The more a disk exceeds the RAM, the fewer of its
  * blocks are cached there. The largest index takes 128 MiB.
  */
-const INDEX_BYTES = { perMemoryByte: 8, max: 32 * 2 ** 30 };
+const INDEX_READ_BUDGET = { perMemoryByte: 8, max: 32 * 2 ** 30 };
 const NO_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} };
 
 /** At the destination. No file is opened until the caller allows it. */
@@ -24,7 +24,7 @@ export function offerDisks(options: IncomingOptions, files: readonly string[]): 
   const { storage } = options.link;
   const offered = directlyReadableFiles(files);
   return storage && offered.length > 0
-    ? storage.offer(pagesOf(options), offered, READ_TIMEOUT_MS)
+    ? storage.offer(pagesTransferNameOf(options), offered, READ_TIMEOUT_MS)
     : NO_OFFER;
 }
 
@@ -38,25 +38,28 @@ export function useOfferedDisks(
   memoryBytes: number,
 ): () => void {
   const { storage } = options.link;
-  const offered = readEndpoint(options.endpoint).keptDisks;
+  const offered = decodeQemuEndpoint(options.endpoint).keptDisks;
   const secrets = directlyReadableFiles(files).flatMap((file) => {
     const secret = secretSchema.safeParse(offered[file]).data;
     return secret === undefined ? [] : [[file, secret] as const];
   });
   if (storage === undefined || secrets.length === 0) return () => {};
-  const indexBytesMax = Math.min(INDEX_BYTES.max, INDEX_BYTES.perMemoryByte * memoryBytes);
-  return storage.use(pagesOf(options), Object.fromEntries(secrets), indexBytesMax);
+  const indexBytesMax = Math.min(
+    INDEX_READ_BUDGET.max,
+    INDEX_READ_BUDGET.perMemoryByte * memoryBytes,
+  );
+  return storage.use(pagesTransferNameOf(options), Object.fromEntries(secrets), indexBytesMax);
 }
 
 export function filesOfDrives(drives: readonly DriveDefinition[]): readonly string[] {
   return drives.flatMap(({ medium }) =>
-    medium ? [...medium.backingFiles, ...plainFile(medium.file)] : [],
+    medium ? [...medium.backingFiles, ...unencryptedFileOf(medium.file)] : [],
   );
 }
 
 /** The file below an image's filters and offsets. An encrypted one holds no page of memory. */
-function plainFile(name: string): readonly string[] {
-  const isEncrypted = formatNodes(name).some(
+function unencryptedFileOf(name: string): readonly string[] {
+  const isEncrypted = formatDriverNodesOf(name).some(
     (node) =>
       node['driver'] === 'luks' || Object.keys(node).some((key) => key.startsWith('encrypt')),
   );
@@ -65,9 +68,9 @@ function plainFile(name: string): readonly string[] {
 
 /** Leaves out what only QEMU can open, such as a Ceph image. */
 function directlyReadableFiles(files: readonly string[]): readonly string[] {
-  return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, FILES_MAX);
+  return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, OFFERED_FILES_MAX);
 }
 
-function pagesOf({ transferId, epoch }: TransferName): TransferName {
+function pagesTransferNameOf({ transferId, epoch }: TransferName): TransferName {
   return { transferId: pagesTransferId(transferId), epoch };
 }

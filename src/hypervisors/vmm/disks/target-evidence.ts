@@ -8,7 +8,7 @@ import {
   matchLocalFiles,
   targetFile,
 } from '../../../protocols/vmm/disks/targets.ts';
-import { mayHold, overlaps } from '../../../protocols/volumes/identity.ts';
+import { mayBeUsedVolume, overlaps } from '../../../protocols/volumes/identity.ts';
 import type { TargetEvidence } from '../../../protocols/volumes/overwrite.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { findVolume, samplesOf } from '../volumes/inspect.ts';
@@ -30,28 +30,43 @@ export function* examineTargets(
 ): Steps<TargetFindings> {
   const { logged } = description;
   const sourceEpoch = logged?.sourceEpoch ?? Number.POSITIVE_INFINITY;
-  let ofOtherVms: readonly UsedVolume[] | undefined;
-  const sources = parseSourceVolumes(description);
+  let otherVmVolumes: readonly UsedVolume[] | undefined;
+  const sourceVolumes = parseSourceVolumes(description);
   const filesToFind = copied.flatMap(listReusableFileCandidates);
   const fingerprints = yield* call<ImageFingerprints>((done) => files.sample(filesToFind, done));
   const evidence = new Map<string, TargetEvidence>();
   for (const disk of copied) {
     const incoming = matchLocalFiles(disk, fingerprints, records);
-    const file = targetFile(incoming, { files, records, vm: description.name, keepsPaths });
+    const file = targetFile(incoming, {
+      files,
+      records,
+      vm: description.name,
+      keepsSourcePaths: keepsPaths,
+    });
     const foundVolume = incoming.hasMedium ? null : yield* findVolume(volumes, file);
     if (foundVolume === null) continue;
-    ofOtherVms ??= logged === undefined ? [] : yield* logged.ofOtherVms();
+    otherVmVolumes ??= logged === undefined ? [] : yield* logged.ofOtherVms();
     // A return to a file that dwcp has a record of should not wait for samples.
-    const isInDoubt =
+    const needsThoroughCheck =
       foundVolume.identity.isDevice ||
       disk.mayOverwrite ||
       records.recordsOfFiles([file]).length === 0;
     const usedAs =
-      ofOtherVms.find(
-        ({ identity }) => identity !== null && mayHold(foundVolume, identity, isInDoubt),
-      ) ?? (isInDoubt ? yield* findByPath(volumes, ofOtherVms, foundVolume) : null);
-    const samples = isInDoubt ? yield* samplesOf(volumes, file, 'thorough') : null;
-    evidence.set(file, { found: foundVolume, samples, sources, sourceEpoch, usedAs });
+      otherVmVolumes.find(
+        ({ identity }) =>
+          identity !== null && mayBeUsedVolume(foundVolume, identity, needsThoroughCheck),
+      ) ??
+      (needsThoroughCheck
+        ? yield* findUsedVolumeByPath(volumes, otherVmVolumes, foundVolume)
+        : null);
+    const samples = needsThoroughCheck ? yield* samplesOf(volumes, file, 'thorough') : null;
+    evidence.set(file, {
+      found: foundVolume,
+      samples,
+      sources: sourceVolumes,
+      sourceEpoch,
+      usedAs,
+    });
   }
   return { fingerprints, evidence };
 }
@@ -72,12 +87,12 @@ export function* recordVacatedDevices(
   }
 }
 
-function* findByPath(
+function* findUsedVolumeByPath(
   host: VolumeHost,
-  used: readonly UsedVolume[],
+  usedVolumes: readonly UsedVolume[],
   { localId, identity }: FoundVolume,
 ): Steps<UsedVolume | null> {
-  for (const volume of used.filter(({ isNamedHere }) => isNamedHere)) {
+  for (const volume of usedVolumes.filter(({ isNamedHere }) => isNamedHere)) {
     const other = yield* findVolume(host, volume.file);
     if (other && (other.localId === localId || overlaps(other.identity, identity))) return volume;
   }

@@ -7,9 +7,9 @@ import type {
   StorageHandover,
 } from '../../../ports/handover.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { NO_HANDOVER } from '../../../protocols/migration/source/types.ts';
+import { NO_STORAGE_HANDOVER } from '../../../protocols/migration/source/types.ts';
 import { type HandoverPlan, planHandover } from '../../../protocols/vmm/handover/plan.ts';
-import { locksNotYetAcquired, requestLocks } from '../../../protocols/vmm/handover/rbd.ts';
+import { locksNotYetAcquired, requestRbdLocks } from '../../../protocols/vmm/handover/rbd.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { runSteps, type Steps, sleep, tryCall } from '../../../util/steps.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
@@ -27,14 +27,14 @@ export interface HandoverDependencies {
 }
 
 export class QemuHandover implements StorageHandover {
-  steps: HandoverSteps = NO_HANDOVER;
+  steps: HandoverSteps = NO_STORAGE_HANDOVER;
   warnings: readonly string[] = [];
   readonly #dependencies: HandoverDependencies;
-  #files: readonly string[] = [];
-  #flushes = 0;
+  #filesToFlush: readonly string[] = [];
+  #runningFlushCount = 0;
   /** The kernel reports a failed write only once, so a later flush would seem to succeed. */
   #flushError: DwcpError | null = null;
-  #slowUntilUs = 0;
+  #cephForgetsAtUs = 0;
 
   constructor(dependencies: HandoverDependencies) {
     this.#dependencies = dependencies;
@@ -53,7 +53,7 @@ export class QemuHandover implements StorageHandover {
   }
 
   writeBack(): void {
-    if (this.#flushes === 0) this.flush(() => {});
+    if (this.#runningFlushCount === 0) this.flush(() => {});
   }
 
   flush(done: Completion<void>): void {
@@ -78,7 +78,7 @@ export class QemuHandover implements StorageHandover {
 
   ended(): void {
     const { clock, storage } = this.#dependencies;
-    this.#slowUntilUs = clock.nowUs() + storage.cephForgetsAfterMs * 1000;
+    this.#cephForgetsAtUs = clock.nowUs() + storage.cephForgetsAfterMs * 1000;
   }
 
   *#plan({
@@ -105,11 +105,11 @@ export class QemuHandover implements StorageHandover {
     const { files, warnings, ...steps } = yield* this.#plan(parameters);
     // A duration, because the migration's clock has another origin.
     const slowForUs = steps.releases
-      ? Math.max(0, this.#slowUntilUs - this.#dependencies.clock.nowUs())
+      ? Math.max(0, this.#cephForgetsAtUs - this.#dependencies.clock.nowUs())
       : 0;
     this.steps = { ...steps, slowForUs };
     this.warnings = warnings;
-    this.#files = files;
+    this.#filesToFlush = files;
     this.#flushError = null;
     if (steps.flushes) yield* this.#flush();
   }
@@ -117,25 +117,25 @@ export class QemuHandover implements StorageHandover {
   /** Also awaits earlier flushes, because one of them may be the one that gets an error. */
   *#flush(): Steps<void> {
     const { storage, clock } = this.#dependencies;
-    this.#flushes += 1;
-    const flushed = yield* tryCall<void>((done) => storage.flush(this.#files, done));
-    this.#flushes -= 1;
+    this.#runningFlushCount += 1;
+    const flushed = yield* tryCall<void>((done) => storage.flush(this.#filesToFlush, done));
+    this.#runningFlushCount -= 1;
     if (!flushed.ok) this.#flushError ??= flushed.error;
-    while (this.#flushes > 0) yield* sleep(clock, POLL_MS);
+    while (this.#runningFlushCount > 0) yield* sleep(clock, POLL_MS);
     if (this.#flushError !== null) throw this.#flushError;
   }
 
   *#acquire(): Steps<void> {
     const { vm, monitor, clock } = this.#dependencies;
-    const endUs = clock.nowUs() + ACQUIRE_TIMEOUT_US;
-    let awaited = yield* dialogueSteps(monitor, requestLocks());
-    while (awaited.length > 0 && clock.nowUs() < endUs) {
+    const deadlineUs = clock.nowUs() + ACQUIRE_TIMEOUT_US;
+    let pendingLocks = yield* dialogueSteps(monitor, requestRbdLocks());
+    while (pendingLocks.length > 0 && clock.nowUs() < deadlineUs) {
       yield* sleep(clock, POLL_MS);
-      awaited = yield* dialogueSteps(monitor, locksNotYetAcquired(awaited));
+      pendingLocks = yield* dialogueSteps(monitor, locksNotYetAcquired(pendingLocks));
     }
     this.ended();
-    if (awaited.length === 0) return;
-    const what = `"${vm}" cannot write to ${awaited.map(({ image }) => image).join(', ')} yet: the source has not released Ceph's lock, which expires after about 30 s`;
+    if (pendingLocks.length === 0) return;
+    const what = `"${vm}" cannot write to ${pendingLocks.map(({ image }) => image).join(', ')} yet: the source has not released Ceph's lock, which expires after about 30 s`;
     throw new DwcpError('ERR_DWCP_TIMEOUT', what);
   }
 }

@@ -5,12 +5,12 @@ import { open, readdir, stat } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import type { ProcessStorage } from '../../../ports/handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete, toDwcpError } from '../../../util/promised.ts';
-import { cephThreads, type ProcessIdentity } from '../../process-control.ts';
+import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
+import { cephThreadIds, type ProcessIdentity } from '../../process-control.ts';
 import { workingDirectoryOf } from '../find-process.ts';
 import { resolveImagePath } from '../inventory.ts';
 
-const PROGRAM = fileURLToPath(
+const HELPER_PROGRAM_PATH = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
 );
 
@@ -18,17 +18,18 @@ export function processStorage(identity: ProcessIdentity): ProcessStorage {
   const { pid } = identity;
   return {
     resolve: (file) => resolveImagePath(file, workingDirectoryOf(pid)),
-    flush: (files, done) => complete(() => flush(pid, files), done),
+    flush: (files, done) => completeFromPromise(() => flushOpenFiles(pid, files), done),
     // Ceph's default of 30 s, and the time for which a source may linger.
     cephForgetsAfterMs: 38_000,
-    hasCephClient: () => cephThreads(identity).length > 0,
-    runCephClient: (done) => complete(() => runThreads(pid, cephThreads(identity)), done),
+    hasCephClient: () => cephThreadIds(identity).length > 0,
+    runCephClient: (done) =>
+      completeFromPromise(() => runCephThreads(pid, cephThreadIds(identity)), done),
   };
 }
 
-async function flush(pid: number, files: readonly string[]): Promise<void> {
+async function flushOpenFiles(pid: number, files: readonly string[]): Promise<void> {
   try {
-    for (const descriptor of await descriptorsOf(pid, files)) {
+    for (const descriptor of await descriptorPathsOf(pid, files)) {
       const handle = await open(descriptor, 'r');
       await handle
         .datasync()
@@ -51,19 +52,22 @@ function ignoreUnsyncableError(error: NodeJS.ErrnoException): void {
  * The process's descriptors for `files`. If a name leads to none, because the file was renamed or
  * passed as a descriptor, these are all of its files.
  */
-async function descriptorsOf(pid: number, files: readonly string[]): Promise<readonly string[]> {
+async function descriptorPathsOf(
+  pid: number,
+  files: readonly string[],
+): Promise<readonly string[]> {
   const paths = (await readdir(`/proc/${pid}/fd`)).map((fd) => `/proc/${pid}/fd/${fd}`);
-  const byCache = new Map(
-    await Promise.all(paths.map(async (path) => [await cacheOf(path), path] as const)),
+  const descriptorByCacheKey = new Map(
+    await Promise.all(paths.map(async (path) => [await pageCacheKeyOf(path), path] as const)),
   );
-  byCache.delete(null);
-  const wantedCaches = await Promise.all(files.map(cacheOf));
-  const found = wantedCaches.flatMap((cache) => byCache.get(cache) ?? []);
-  return found.length === files.length ? found : [...byCache.values()];
+  descriptorByCacheKey.delete(null);
+  const wantedCaches = await Promise.all(files.map(pageCacheKeyOf));
+  const found = wantedCaches.flatMap((cache) => descriptorByCacheKey.get(cache) ?? []);
+  return found.length === files.length ? found : [...descriptorByCacheKey.values()];
 }
 
 /** Identifies a file's page cache. All nodes of a block device have the same one. */
-async function cacheOf(path: string): Promise<string | null> {
+async function pageCacheKeyOf(path: string): Promise<string | null> {
   const file: BigIntStats | null = await stat(path, { bigint: true }).catch((error) => {
     if (error.code !== 'ENOENT') throw error;
     return null;
@@ -73,10 +77,13 @@ async function cacheOf(path: string): Promise<string | null> {
 }
 
 /** Starts `dwcp-release` (`native/release/main.cc`), which ends by itself. */
-function runThreads(pid: number, threads: readonly string[]): Promise<void> {
+function runCephThreads(pid: number, threads: readonly string[]): Promise<void> {
   return new Promise((resolve, reject) => {
     if (threads.length === 0) throw new Error('QEMU has no threads of a Ceph client');
-    const child = spawn(PROGRAM, [String(pid), ...threads], { detached: true, env: {} });
+    const child = spawn(HELPER_PROGRAM_PATH, [String(pid), ...threads], {
+      detached: true,
+      env: {},
+    });
     let output = '';
     child.once('error', reject);
     child.once('close', () => reject(new Error(output.trim() || 'dwcp-release ended')));

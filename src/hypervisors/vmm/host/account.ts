@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
-import { textOrThrow } from '../find-process.ts';
+import { readTextIfPresent } from '../find-process.ts';
 
 /** A user or a group. `name` is null for a number that the host's database lacks. */
 export interface NamedId {
@@ -25,17 +25,17 @@ export interface AccountIds {
   readonly groups: readonly number[];
 }
 
-export type Database = 'passwd' | 'group';
+export type GetentDatabase = 'passwd' | 'group';
 
 /** The program of `native/account/main.cc`. */
 export const ACCOUNT_PROGRAM: string = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-account', import.meta.url),
 );
 
-const run = promisify(execFile);
-const LIMITS = { timeout: 10_000 };
+const execFileAsync = promisify(execFile);
+const EXEC_LIMITS = { timeout: 10_000 };
 /** The exit status of `getent` when a key is not in the database. */
-const NOT_FOUND = 2;
+const EXIT_CODE_NOT_FOUND = 2;
 /** The next number is -1, with which `setuid` and `chown` change nothing. */
 const ID_MAX = 2 ** 32 - 2;
 
@@ -53,8 +53,8 @@ export const accountSchema: z.ZodType<Account> = z.object({
 });
 
 /** The effective ids of a process. Null if it is gone. */
-export function idsOf(pid: number): AccountIds | null {
-  const status = textOrThrow(`/proc/${pid}/status`);
+export function effectiveIdsOf(pid: number): AccountIds | null {
+  const status = readTextIfPresent(`/proc/${pid}/status`);
   const numbers = (key: string): readonly number[] =>
     (new RegExp(`^${key}:.*`, 'm').exec(status)?.[0].match(/\d+/g) ?? []).map(Number);
   const [uid, gid] = [numbers('Uid')[1], numbers('Gid')[1]];
@@ -63,22 +63,22 @@ export function idsOf(pid: number): AccountIds | null {
 
 /** The account of a running process. Null for root. */
 export async function accountOf(pid: number): Promise<Account | null> {
-  const ids = idsOf(pid);
-  return ids === null || ids.uid === 0 ? null : withNames(ids);
+  const ids = effectiveIdsOf(pid);
+  return ids === null || ids.uid === 0 ? null : resolveAccountNames(ids);
 }
 
 /** Names the numbers as this host does. */
-export async function withNames({ uid, gid, groups }: AccountIds): Promise<Account> {
-  const [users, known] = await Promise.all([
+export async function resolveAccountNames({ uid, gid, groups }: AccountIds): Promise<Account> {
+  const [users, groupEntries] = await Promise.all([
     lookUpEntries('passwd', [uid]),
     lookUpEntries('group', [gid, ...groups]),
   ]);
-  const among = (entries: readonly NamedId[], id: number): NamedId =>
+  const findOrUnnamed = (entries: readonly NamedId[], id: number): NamedId =>
     entries.find((entry) => entry.id === id) ?? { id, name: null };
   return {
-    user: among(users, uid),
-    group: among(known, gid),
-    groups: groups.map((id) => among(known, id)),
+    user: findOrUnnamed(users, uid),
+    group: findOrUnnamed(groupEntries, gid),
+    groups: groups.map((id) => findOrUnnamed(groupEntries, id)),
   };
 }
 
@@ -86,18 +86,18 @@ export async function withNames({ uid, gid, groups }: AccountIds): Promise<Accou
 export async function accountNamed(text: string): Promise<Account | null> {
   const [, uid, gid] = (/^(\d{1,10}):(\d{1,10})$/.exec(text) ?? []).map(Number);
   if (uid !== undefined && gid !== undefined) {
-    return Math.max(uid, gid) > ID_MAX ? null : withNames({ uid, gid, groups: [gid] });
+    return Math.max(uid, gid) > ID_MAX ? null : resolveAccountNames({ uid, gid, groups: [gid] });
   }
   const [user] = await lookUpEntries('passwd', [text]);
   if (user === undefined || user.name !== text) return null;
   // The primary group comes first.
   const groups = (await runForOutput('id', ['-G', '--', text])).trim().split(' ').map(Number);
-  return withNames({ uid: user.id, gid: groups[0] ?? user.id, groups });
+  return resolveAccountNames({ uid: user.id, gid: groups[0] ?? user.id, groups });
 }
 
 /** The entries for these names or numbers. `getent` also knows the users of LDAP and systemd. */
 export async function lookUpEntries(
-  database: Database,
+  database: GetentDatabase,
   keys: readonly (string | number)[],
 ): Promise<readonly NamedId[]> {
   const text = await runForOutput('getent', ['--', database, ...new Set(keys.map(String))]);
@@ -117,16 +117,16 @@ export async function findUnwritableFiles(
   return files.filter((file) => `\n${text}`.includes(`\n${file}\n`));
 }
 
-export function nameOf({ id, name }: NamedId): string {
+export function formatNamedId({ id, name }: NamedId): string {
   return name === null ? String(id) : `${name} (${id})`;
 }
 
 async function runForOutput(program: string, args: readonly string[]): Promise<string> {
   try {
-    return (await run(program, args, LIMITS)).stdout;
+    return (await execFileAsync(program, args, EXEC_LIMITS)).stdout;
   } catch (cause) {
     const { code, stdout, message } = cause as Error & { code?: unknown; stdout: string };
-    if (program === 'getent' && code === NOT_FOUND) return stdout;
+    if (program === 'getent' && code === EXIT_CODE_NOT_FOUND) return stdout;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot look up the user of a VM: ${message}`, {
       hint: 'Check that "getent passwd" works on this host, and that the agent runs as root.',
       cause,

@@ -12,8 +12,8 @@ export function isLoopback(host: string): boolean {
 }
 
 /** `host` itself if this host can listen there. */
-export async function ownAddress(host: string): Promise<string> {
-  if (isWildcard(host) || isLoopback(host) || (await listenError(host, 0)) === null) return host;
+export async function localListenAddressFor(host: string): Promise<string> {
+  if (isWildcard(host) || isLoopback(host) || (await tryListenErrno(host, 0)) === null) return host;
   const { address } = await lookup(host).catch(() => ({ address: host }));
   const ownInterfaces = Object.values(networkInterfaces()).flatMap((each) => each ?? []);
   return localAddressInSubnetOf(address, ownInterfaces);
@@ -28,26 +28,26 @@ export function localAddressInSubnetOf(
   ownInterfaces: readonly Pick<NetworkInterfaceInfo, 'cidr'>[],
 ): string {
   const familyOf = (each: string): 'ipv4' | 'ipv6' => (isIPv6(each) ? 'ipv6' : 'ipv4');
-  const neighbours = ownInterfaces.flatMap(({ cidr }) => {
-    const [host = '', bits] = cidr?.split('/') ?? [];
+  const sameSubnetAddresses = ownInterfaces.flatMap(({ cidr }) => {
+    const [host = '', prefixBits] = cidr?.split('/') ?? [];
     // Every interface has a link-local address, so one does not identify a network.
     if (familyOf(host) !== familyOf(address) || host === '' || host.startsWith('fe80:')) return [];
     const subnet = new BlockList();
-    subnet.addSubnet(host, Number(bits), familyOf(host));
-    return subnet.check(address, familyOf(host)) ? [{ host, bits: Number(bits) }] : [];
+    subnet.addSubnet(host, Number(prefixBits), familyOf(host));
+    return subnet.check(address, familyOf(host)) ? [{ host, bits: Number(prefixBits) }] : [];
   });
-  const [nearest] = neighbours.sort((a, b) => b.bits - a.bits);
+  const [nearest] = sameSubnetAddresses.sort((a, b) => b.bits - a.bits);
   return nearest?.host ?? (isIPv6(address) ? '::1' : '127.0.0.1');
 }
 
-export async function isTaken(host: string, port: number): Promise<boolean> {
+export async function isAddressInUse(host: string, port: number): Promise<boolean> {
   for (const address of host === 'localhost' ? ['127.0.0.1', '::1'] : [host]) {
-    if ((await listenError(address, port)) === 'EADDRINUSE') return true;
+    if ((await tryListenErrno(address, port)) === 'EADDRINUSE') return true;
   }
   return false;
 }
 
-function listenError(host: string, port: number): Promise<string | null> {
+function tryListenErrno(host: string, port: number): Promise<string | null> {
   return new Promise((resolve) => {
     const server = createServer((client) => client.destroy());
     server.on('error', ({ code = 'error' }: NodeJS.ErrnoException) => resolve(code));

@@ -47,29 +47,29 @@ export interface PortVlans {
   }[];
 }
 
-const TIMEOUT_MS = 30_000;
+const COMMAND_TIMEOUT_MS = 30_000;
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
 const ERROR_TEXT_LENGTH_MAX = 500;
 
 /** Each command's output, or null if it failed. Empty if the shell itself failed. */
-type Outputs = ReadonlyMap<string, string | null>;
+type OutputByCommand = ReadonlyMap<string, string | null>;
 
-interface Batch {
+interface CommandBatch {
   readonly lines: Set<string>;
-  readonly outputs: Promise<Outputs>;
+  readonly outputs: Promise<OutputByCommand>;
 }
 
 /** The batch that has not started yet. */
-let batch: Batch | null = null;
+let pendingBatch: CommandBatch | null = null;
 
 /** Resolves with the command's output. Rejects with an `Error` that says what it complained of. */
-export function run(
+export function runProgram(
   { argv, env }: Command,
   killSignal: NodeJS.Signals = 'SIGKILL',
 ): Promise<string> {
   const [program = '', ...args] = argv;
   const options = {
-    timeout: TIMEOUT_MS,
+    timeout: COMMAND_TIMEOUT_MS,
     killSignal,
     maxBuffer: OUTPUT_BYTES_MAX,
     // A service's PATH often lacks the directories of `bridge` and `tc`.
@@ -79,7 +79,7 @@ export function run(
     execFile(program, args, options, (cause, stdout, stderr) => {
       if (cause === null) return resolve(stdout);
       const why = cause.killed
-        ? `no end within ${TIMEOUT_MS / 1000} s`
+        ? `no end within ${COMMAND_TIMEOUT_MS / 1000} s`
         : stderr.trim().slice(-ERROR_TEXT_LENGTH_MAX) ||
           `it ended with ${cause.signal ?? cause.code}`;
       reject(new Error(`"${argv.join(' ')}" failed: ${why}`, { cause }));
@@ -89,7 +89,7 @@ export function run(
 
 /** Runs `ip`, `bridge` or `tc`. Rejects with `ERR_DWCP_INCOMPATIBLE`. */
 export function iproute(...argv: readonly string[]): Promise<string> {
-  return run({ argv }).catch((cause: Error) => {
+  return runProgram({ argv }).catch((cause: Error) => {
     const what = `cannot read or configure the VM's network interfaces: ${cause.message}`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
       hint: 'The agent needs iproute2 and permission to configure interfaces. See: dwcp doctor',
@@ -102,42 +102,45 @@ export function iproute(...argv: readonly string[]): Promise<string> {
  * Runs a command that changes nothing. Null if it fails. Commands that are asked for together share
  * one shell, because each process that the agent starts blocks it for several milliseconds.
  */
-export async function outputOf(argv: readonly string[]): Promise<string | null> {
+export async function batchedOutputOf(argv: readonly string[]): Promise<string | null> {
   const answer = await runInBatch(argv);
   // One command that hangs must not make the others count as failed.
-  return answer.hasRun ? answer.output : run({ argv }).catch(() => null);
+  return answer.hasRun ? answer.output : runProgram({ argv }).catch(() => null);
 }
 
 async function runInBatch(
   argv: readonly string[],
 ): Promise<{ readonly hasRun: boolean; readonly output: string | null }> {
   const line = argv.map(shellQuote).join(' ');
-  batch ??= newBatch();
-  batch.lines.add(line);
-  const outputs = await batch.outputs;
+  pendingBatch ??= newBatch();
+  pendingBatch.lines.add(line);
+  const outputs = await pendingBatch.outputs;
   return { hasRun: outputs.has(line), output: outputs.get(line) ?? null };
 }
 
-function newBatch(): Batch {
+function newBatch(): CommandBatch {
   const lines = new Set<string>();
   const outputs = Promise.resolve().then(() => {
-    batch = null;
-    return runInShell([...lines]).catch((): Outputs => new Map());
+    pendingBatch = null;
+    return runInShell([...lines]).catch((): OutputByCommand => new Map());
   });
   return { lines, outputs };
 }
 
-async function runInShell(lines: readonly string[]): Promise<Outputs> {
+async function runInShell(lines: readonly string[]): Promise<OutputByCommand> {
   // A shell runs its trap during `wait`, but not while a command is in the foreground.
   const commands = lines.map((line) => `${line} & wait $!; printf '\\0%s\\0' $?`);
   const script = ["trap 'kill -KILL $!; exit 1' TERM", ...commands].join('\n');
-  const fields = (await run({ argv: ['/bin/sh', '-c', script] }, 'SIGTERM')).split('\0');
+  const fields = (await runProgram({ argv: ['/bin/sh', '-c', script] }, 'SIGTERM')).split('\0');
   return new Map(
     lines.map((line, at) => [line, fields[2 * at + 1] === '0' ? (fields[2 * at] ?? '') : null]),
   );
 }
 
-export async function query<T>(program: string, ...args: readonly string[]): Promise<readonly T[]> {
+export async function queryIprouteJson<T>(
+  program: string,
+  ...args: readonly string[]
+): Promise<readonly T[]> {
   const argv = [program, '-j', ...args];
   // A command that failed runs again by itself, to learn its complaint.
   const text = (await runInBatch(argv)).output ?? (await iproute(...argv));
@@ -145,13 +148,13 @@ export async function query<T>(program: string, ...args: readonly string[]): Pro
 }
 
 export function readLinks(): Promise<readonly Link[]> {
-  return query('ip', '-d', 'link', 'show');
+  return queryIprouteJson('ip', '-d', 'link', 'show');
 }
 
 /** Asks only if a bridge filters, because a kernel without VLAN filtering fails the request. */
 export async function readVlans(links: readonly Link[]): Promise<readonly PortVlans[]> {
-  const isFiltered = links.some((link) => isBridge(link) && filteringOf(link) !== 'off');
-  return isFiltered ? query('bridge', '-compressvlans', 'vlan', 'show') : [];
+  const isFiltered = links.some((link) => isBridge(link) && vlanFilterProtocolOf(link) !== 'off');
+  return isFiltered ? queryIprouteJson('bridge', '-compressvlans', 'vlan', 'show') : [];
 }
 
 export function vlansOf(all: readonly PortVlans[], name: string): readonly VlanRange[] {
@@ -171,20 +174,20 @@ export function findLinkByName(
   return links.find(({ ifname }) => ifname === name);
 }
 
-export function kindOf(link: Link): string {
+export function linkKindOf(link: Link): string {
   return link.linkinfo?.info_kind ?? 'device';
 }
 
 export function isBridge(link: Link): boolean {
-  return kindOf(link) === 'bridge';
+  return linkKindOf(link) === 'bridge';
 }
 
-export function detailOf(link: Link, key: string): unknown {
+export function linkInfoDataOf(link: Link, key: string): unknown {
   return link.linkinfo?.info_data?.[key];
 }
 
 /** The VLAN protocol that a bridge filters by, or `off`. */
-export function filteringOf(bridge: Link): string {
-  if (!detailOf(bridge, 'vlan_filtering')) return 'off';
-  return String(detailOf(bridge, 'vlan_protocol') ?? '802.1Q');
+export function vlanFilterProtocolOf(bridge: Link): string {
+  if (!linkInfoDataOf(bridge, 'vlan_filtering')) return 'off';
+  return String(linkInfoDataOf(bridge, 'vlan_protocol') ?? '802.1Q');
 }

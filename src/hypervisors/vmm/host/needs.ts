@@ -11,25 +11,25 @@ import type {
 } from '../../../ports/vmm/needs.ts';
 import { checkUnmetNeeds } from '../../../protocols/vmm/admission.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { filesOpenIn } from '../../image-files.ts';
-import { inodeOf } from '../disks/contents/lost-files.ts';
-import { accountNamed, findUnwritableFiles, nameOf } from './account.ts';
-import { ownAddress } from './addresses.ts';
+import { openFdPathsOf } from '../../image-files.ts';
+import { inodeKeyOf } from '../disks/contents/lost-files.ts';
+import { accountNamed, findUnwritableFiles, formatNamedId } from './account.ts';
+import { localListenAddressFor } from './addresses.ts';
 import { findLinkByName, type Link, readLinks } from './iproute.ts';
 import { isPortTaken } from './tcp-ports.ts';
 
 /** Null if the need is met. */
-export type Finding = Pick<UnmetNeed, 'problem' | 'hint'> | null;
+export type NeedProblem = Pick<UnmetNeed, 'problem' | 'hint'> | null;
 
 const NEEDS_MAX = 1_024;
-const KINDS: ReadonlySet<string> = new Set<HostNeed['kind']>([
+const HOST_NEED_KINDS: ReadonlySet<string> = new Set<HostNeed['kind']>([
   'file',
   'bridge',
   'interface',
   'address',
   'user',
 ]);
-const FILE_HINTS: Readonly<Record<FileNeed['use'], string>> = {
+const MISSING_FILE_HINTS: Readonly<Record<FileNeed['use'], string>> = {
   disk: 'Mount or activate its storage on that host.',
   disc: 'Put the disc on that host, or eject it.',
   file: 'Put the file on that host.',
@@ -37,30 +37,32 @@ const FILE_HINTS: Readonly<Record<FileNeed['use'], string>> = {
 };
 
 export function isHostNeed(need: Need): need is HostNeed {
-  return KINDS.has(need.kind);
+  return HOST_NEED_KINDS.has(need.kind);
 }
 
 export async function requireNeeds(
   needs: readonly HostNeed[],
   occasion: NeedsCheckOccasion,
 ): Promise<void> {
-  checkUnmetNeeds(await unmetByHost(needs), occasion);
+  checkUnmetNeeds(await findUnmetHostNeeds(needs), occasion);
 }
 
-export async function unmetByHost(needs: readonly HostNeed[]): Promise<readonly UnmetNeed[]> {
+export async function findUnmetHostNeeds(
+  needs: readonly HostNeed[],
+): Promise<readonly UnmetNeed[]> {
   const hasLinks = needs.some(({ kind }) => kind === 'bridge' || kind === 'interface');
   const links = hasLinks ? await readLinks() : [];
   return findUnmetNeeds(needs, async (need) => {
-    if (need.kind === 'file') return findFile(need);
-    if (need.kind === 'address') return findAddress(need);
-    return need.kind === 'user' ? findUser(need.name) : findInterface(need, links);
+    if (need.kind === 'file') return checkFileNeed(need);
+    if (need.kind === 'address') return checkAddressNeed(need);
+    return need.kind === 'user' ? checkUserNeed(need.name) : checkInterfaceNeed(need, links);
   });
 }
 
 /** Looks for one at a time, so that hung storage blocks only one of Node's threads. */
 export async function findUnmetNeeds<N extends Need>(
   needs: readonly N[],
-  find: (need: N) => Promise<Finding>,
+  find: (need: N) => Promise<NeedProblem>,
 ): Promise<readonly UnmetNeed[]> {
   if (needs.length > NEEDS_MAX) {
     throw new DwcpError(
@@ -77,8 +79,8 @@ export async function findUnmetNeeds<N extends Need>(
   return unmet;
 }
 
-async function findFile({ path, use, writer, openIn }: FileNeed): Promise<Finding> {
-  const makeFinding = (state: string, hint = FILE_HINTS[use]): Finding => ({
+async function checkFileNeed({ path, use, writer, openInPid }: FileNeed): Promise<NeedProblem> {
+  const makeFinding = (state: string, hint = MISSING_FILE_HINTS[use]): NeedProblem => ({
     problem: `the ${use} ${path} ${state}`,
     hint,
   });
@@ -90,8 +92,8 @@ async function findFile({ path, use, writer, openIn }: FileNeed): Promise<Findin
   if (errno === 'EACCES') return null;
   if (errno !== null)
     return makeFinding(errno === 'ENOENT' ? 'is missing' : `is unusable (${errno})`);
-  const open = openIn === undefined ? null : filesOpenIn(openIn);
-  if (open !== null && !open.map(inodeOf).includes(inodeOf(path)))
+  const openFiles = openInPid === undefined ? null : openFdPathsOf(openInPid);
+  if (openFiles !== null && !openFiles.map(inodeKeyOf).includes(inodeKeyOf(path)))
     return makeFinding('was replaced after QEMU opened it');
   const account = writer && process.geteuid?.() === 0 ? await accountNamed(writer) : null;
   if (account === null) return null;
@@ -100,12 +102,15 @@ async function findFile({ path, use, writer, openIn }: FileNeed): Promise<Findin
   const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
   if ((await findUnwritableFiles(ids, '/', [path])).length === 0) return null;
   return makeFinding(
-    `is not writable for QEMU's user ${nameOf(user)}`,
+    `is not writable for QEMU's user ${formatNamedId(user)}`,
     'Give that user the same number on all hosts, and access to the file.',
   );
 }
 
-function findInterface({ kind, name, tap }: InterfaceNeed, links: readonly Link[]): Finding {
+function checkInterfaceNeed(
+  { kind, name, tap }: InterfaceNeed,
+  links: readonly Link[],
+): NeedProblem {
   const hint = `Create ${name} on that host.`;
   if (!links.some(({ ifname, altnames }) => ifname === name || altnames?.includes(name)))
     return { problem: `the ${kind} ${name} is missing`, hint };
@@ -115,8 +120,8 @@ function findInterface({ kind, name, tap }: InterfaceNeed, links: readonly Link[
   return isConnected ? null : { problem: `the VM's tap ${tap} is no longer on ${name}`, hint };
 }
 
-async function findAddress({ host, ports }: AddressNeed): Promise<Finding> {
-  if ((await ownAddress(host)) !== host) {
+async function checkAddressNeed({ host, ports }: AddressNeed): Promise<NeedProblem> {
+  if ((await localListenAddressFor(host)) !== host) {
     return {
       problem: `the address ${host}, on which the VM listens, is missing`,
       hint: 'Let the VM listen on an address that every host has, such as 127.0.0.1.',
@@ -130,7 +135,7 @@ async function findAddress({ host, ports }: AddressNeed): Promise<Finding> {
   };
 }
 
-async function findUser(name: string): Promise<Finding> {
+async function checkUserNeed(name: string): Promise<NeedProblem> {
   if ((await accountNamed(name)) !== null) return null;
   return {
     problem: `the user ${name} is missing`,

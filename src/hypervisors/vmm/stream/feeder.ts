@@ -42,13 +42,13 @@ interface SeparatePages {
 }
 
 export class QemuFeeder implements Feeder {
-  readonly takesPages: boolean;
+  readonly acceptsSeparatePages: boolean;
   readonly #options: FeederOptions;
   /** The current QEMU's process. */
   readonly #pid: () => number;
-  readonly #target: NativeQemuTarget;
-  readonly #control: ByteReceiver;
-  #pages: SeparatePages | null = null;
+  readonly #qemuTarget: NativeQemuTarget;
+  readonly #controlStream: ByteReceiver;
+  #separatePages: SeparatePages | null = null;
   #isUnparsed = false;
   #hasRamEnded = false;
   #isQemuLost = false;
@@ -59,26 +59,32 @@ export class QemuFeeder implements Feeder {
   constructor(options: FeederOptions, pid: () => number) {
     this.#options = options;
     this.#pid = pid;
-    const { qemuPath } = options;
+    const { qemuSocketPath } = options;
     const { link, transferId, epoch, digestKey, description, mayPostcopy } = options.incoming;
     // In post-copy QEMU must load each page itself, to know which it has. A source without a digest
     // key runs an older release.
-    this.takesPages = !mayPostcopy && digestKey !== null && canReachMemory(pid());
-    const listenPath = `${qemuPath}.c`;
+    this.acceptsSeparatePages = !mayPostcopy && digestKey !== null && canReachMemory(pid());
+    const listenPath = `${qemuSocketPath}.c`;
     const ramPages = description.memoryBytes / PAGE_BYTES;
-    this.#target = openQemuTarget(
-      { listenPath, qemuPath, pid: this.takesPages ? pid() : null, ramPages, digestKey },
+    this.#qemuTarget = openQemuTarget(
+      {
+        listenPath,
+        qemuPath: qemuSocketPath,
+        pid: this.acceptsSeparatePages ? pid() : null,
+        ramPages,
+        digestKey,
+      },
       (event) => this.#runOrFailTransfer(() => this.#onTargetEvent(event)),
     );
     const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
     try {
-      this.#control = link.receiveBytes(
+      this.#controlStream = link.receiveBytes(
         { transferId, epoch, connectPath: listenPath, windowBytes },
         (event) => this.#emit(event),
       );
     } catch (error) {
       // The link to the source has closed.
-      this.#target.close();
+      this.#qemuTarget.close();
       throw error;
     }
   }
@@ -93,7 +99,7 @@ export class QemuFeeder implements Feeder {
         // The address is of no use in a replacement QEMU. The source then starts over.
         if (this.#isQemuLost) return connection.close();
         this.#connection = connection;
-        giveConnection(this.#target, connection.fd(), { pid, address, memoryBytes });
+        giveConnection(this.#qemuTarget, connection.fd(), { pid, address, memoryBytes });
       });
   }
 
@@ -101,24 +107,25 @@ export class QemuFeeder implements Feeder {
     this.#options.incoming.onReturn(bytes);
   }
 
-  get isRepeatable(): boolean {
+  get canFeedReplacement(): boolean {
     return !this.#isClosed && !this.#isUnparsed && !this.#hasRamEnded;
   }
 
   get hasBegun(): boolean {
-    return this.#control.counters().wireBytes > 0;
+    return this.#controlStream.counters().wireBytes > 0;
   }
 
   replace(qemuPath: string): void {
     this.#loseQemu();
-    if (attachQemu(this.#target, qemuPath, this.takesPages ? this.#pid() : null)) return;
+    if (attachQemu(this.#qemuTarget, qemuPath, this.acceptsSeparatePages ? this.#pid() : null))
+      return;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the destination QEMU died as its stream began', {
       hint: 'Start the migration again.',
     });
   }
 
   fedDigests(): DigestTable | null {
-    const table = this.#fedDigestTable === null ? this.#target.fed() : null;
+    const table = this.#fedDigestTable === null ? this.#qemuTarget.fed() : null;
     if (table !== null) this.#fedDigestTable = digestTableOf(table);
     return this.#fedDigestTable;
   }
@@ -127,10 +134,10 @@ export class QemuFeeder implements Feeder {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#fedDigestTable = null;
-    this.#control.close();
-    this.#pages?.receiver.close();
-    this.#pages?.region.close();
-    this.#target.close();
+    this.#controlStream.close();
+    this.#separatePages?.receiver.close();
+    this.#separatePages?.region.close();
+    this.#qemuTarget.close();
   }
 
   #emit(event: ByteReceiveEvent): void {
@@ -175,33 +182,33 @@ export class QemuFeeder implements Feeder {
 
   #receivePages(): void {
     const { link, transferId, epoch, digestKey, description } = this.#options.incoming;
-    const ram = this.#target.ram();
+    const ram = this.#qemuTarget.ram();
     if (ram === null) return;
     const { region, blockBytes } = ram;
     const receiver = link.receivePages(
       { transferId: pagesTransferId(transferId), epoch, digestKey, region },
       ({ error }) => {
-        const isOfRam = error.code === 'ERR_DWCP_STORAGE';
+        const isRamWriteError = error.code === 'ERR_DWCP_STORAGE';
         this.#emit({
           type: 'failed',
-          error: isOfRam ? pageWriteError(error.message.replace(/^.*: /, '')) : error,
+          error: isRamWriteError ? pageWriteError(error.message.replace(/^.*: /, '')) : error,
         });
       },
     );
-    const firstRamPage = firstPageOf(description.memoryBytes, blockBytes);
-    this.#pages = { receiver, region, firstRamPage };
+    const firstRamPage = firstRamPageOf(description.memoryBytes, blockBytes);
+    this.#separatePages = { receiver, region, firstRamPage };
   }
 
   /** Pages travel on other connections than the device state, which may get here first. */
   #awaitLastPages(): void {
     // The transfer of pages could not be opened, which was reported.
-    if (this.#pages === null) return;
-    const { receiver, firstRamPage } = this.#pages;
-    if (!receiver.isWritten?.(this.#target.lastSequence())) {
+    if (this.#separatePages === null) return;
+    const { receiver, firstRamPage } = this.#separatePages;
+    if (!receiver.isWritten?.(this.#qemuTarget.lastSequence())) {
       setTimeout(() => this.#runOrFailTransfer(() => this.#awaitLastPages()), LAST_PAGES_POLL_MS);
       return;
     }
-    this.#target.finish();
+    this.#qemuTarget.finish();
     if (firstRamPage === null) return;
     // A page that arrives from now on no longer reaches QEMU.
     const table = receiver.digestTable({ isFinal: true });
@@ -215,7 +222,7 @@ export class QemuFeeder implements Feeder {
 }
 
 /** The RAM is the first blocks, if a source with NUMA nodes put them there, or the one of its size. */
-function firstPageOf(ramBytes: number, blockBytes: readonly number[]): number | null {
+function firstRamPageOf(ramBytes: number, blockBytes: readonly number[]): number | null {
   const bytesBefore = (end: number) =>
     blockBytes.slice(0, end).reduce((sum, bytes) => sum + bytes, 0);
   if (blockBytes.some((_, at) => at > 0 && bytesBefore(at + 1) === ramBytes)) return 0;

@@ -12,9 +12,9 @@ export interface NumaBlock {
 }
 
 /** A line of `info mtree -f`: the first guest address, the region's name, and the offset in it. */
-const RAM_RANGE = /^ *(\w+)-\w+ \(prio -?\d+, ram\): (\S+)(?: @(\w+))?/gm;
+const MTREE_RAM_LINE = /^ *(\w+)-\w+ \(prio -?\d+, ram\): (\S+)(?: @(\w+))?/gm;
 /** The end of the answer to `gpa2hva`: the region's name, and the address in QEMU. */
-const HOST_ADDRESS = /\((\S+)\) is (0x[0-9a-f]+)/;
+const GPA2HVA_REPLY = /\((\S+)\) is (0x[0-9a-f]+)/;
 
 /** Empty unless several blocks make up the VM's base memory, and each of them is found. */
 export async function findNumaBlocks(
@@ -24,19 +24,20 @@ export async function findNumaBlocks(
   const backends = listOf(await qmp.ask('query-memdev'));
   if (backends.length < 2) return [];
   const modules = listOf(await qmp.ask('query-memory-devices'));
-  const ofModules = modules.map((module) => fieldsOf(module['data'])['memdev']);
-  const monitor = async (line: string): Promise<string> =>
+  const moduleBackends = modules.map((module) => fieldsOf(module['data'])['memdev']);
+  const askHumanMonitor = async (line: string): Promise<string> =>
     String(await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfRefused));
-  const ranges = [...(await monitor('info mtree -f')).matchAll(RAM_RANGE)];
+  const ranges = [...(await askHumanMonitor('info mtree -f')).matchAll(MTREE_RAM_LINE)];
   const blocks: NumaBlock[] = [];
   for (const { id, size } of backends) {
     const path = `/objects/${id}`;
     const [, start, name, offset = '0'] =
       ranges.find(([, , region]) => region === id || region === path) ?? [];
-    if (name === undefined || ofModules.includes(path)) continue;
-    const [, found, mapped = ''] = HOST_ADDRESS.exec(await monitor(`gpa2hva 0x${start}`)) ?? [];
-    if (found !== name) return [];
-    const address = BigInt(mapped) - BigInt(`0x${offset}`);
+    if (name === undefined || moduleBackends.includes(path)) continue;
+    const [, regionName, hostAddress = ''] =
+      GPA2HVA_REPLY.exec(await askHumanMonitor(`gpa2hva 0x${start}`)) ?? [];
+    if (regionName !== name) return [];
+    const address = BigInt(hostAddress) - BigInt(`0x${offset}`);
     blocks.push({ name, address, sizeBytes: numberOf(size) ?? 0 });
   }
   const totalBytes = blocks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);

@@ -15,14 +15,14 @@ import type { ByteSender, PageSender } from '../../../ports/transport.ts';
 import type { Carrier, CarrierCounters, CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete } from '../../../util/promised.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { WINDOW_BYTES } from '../carrier.ts';
 import { privateRamAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /** Firmware and ACPI tables are smaller. They stay in the stream, where QEMU may resize them. */
-const BLOCK_BYTES_MIN = 16 * 2 ** 20;
+const SPLIT_RAM_BLOCK_BYTES_MIN = 16 * 2 ** 20;
 
 interface SourceQemu {
   readonly pid: number;
@@ -33,10 +33,10 @@ export class PageCarrier implements Carrier {
   readonly #options: CarrierOptions;
   readonly #qemu: SourceQemu;
   readonly #digestKey: DigestKey;
-  readonly #control: ByteSender;
-  readonly #source: NativeQemuSource;
+  readonly #controlStream: ByteSender;
+  readonly #streamSplitter: NativeQemuSource;
   /** Null until QEMU has listed its RAM blocks, and if its stream cannot be parsed. */
-  #pages: PageSender | null = null;
+  #pageSender: PageSender | null = null;
   #onDelivered: (() => void) | null = null;
   #isClosed = false;
 
@@ -46,28 +46,28 @@ export class PageCarrier implements Carrier {
     this.#qemu = qemu;
     this.#digestKey = digestKey;
     const controlPath = `${listenPath}.c`;
-    this.#control = link.sendBytes(
+    this.#controlStream = link.sendBytes(
       { transferId, epoch, listenPath: controlPath, windowBytes: WINDOW_BYTES },
       (event) => {
         if (event.type === 'failed') this.#reportFailure(event.error);
       },
     );
-    const blockBytesMin = Math.min(BLOCK_BYTES_MIN, qemu.memoryBytes);
+    const blockBytesMin = Math.min(SPLIT_RAM_BLOCK_BYTES_MIN, qemu.memoryBytes);
     try {
-      this.#source = openQemuSource(
+      this.#streamSplitter = openQemuSource(
         { listenPath, controlPath, blockBytesMin, firstBlocks: ramBlocks, stagingBytes },
         (event) => this.#onSourceEvent(event),
       );
     } catch (error) {
-      this.#control.close();
+      this.#controlStream.close();
       throw error;
     }
   }
 
   counters(): CarrierCounters {
-    const { wireBytes, ackedBytes } = this.#control.counters();
-    if (this.#pages === null) return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
-    const { pendingPages, ...pages } = this.#pages.counters();
+    const { wireBytes, ackedBytes } = this.#controlStream.counters();
+    if (this.#pageSender === null) return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
+    const { pendingPages, ...pages } = this.#pageSender.counters();
     return {
       pages,
       wireBytes: wireBytes + pages.wireBytes,
@@ -78,26 +78,26 @@ export class PageCarrier implements Carrier {
 
   writeReturn(bytes: Uint8Array): void {
     if (this.#isClosed) return;
-    const isFramed = this.#pages !== null && this.#options.stagingBytes;
+    const isFramed = this.#pageSender !== null && this.#options.stagingBytes;
     for (const reply of isFramed ? extractReplies(bytes) : [bytes])
-      this.#control.writeReturn(reply);
+      this.#controlStream.writeReturn(reply);
   }
 
   setReading(reading: boolean): void {
-    this.#source.setReading(reading);
+    this.#streamSplitter.setReading(reading);
   }
 
   whenDelivered(done: () => void): void {
     this.#onDelivered = done;
-    this.#source.awaitCarried();
+    this.#streamSplitter.awaitCarried();
   }
 
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#source.close();
-    this.#control.close();
-    this.#pages?.close();
+    this.#streamSplitter.close();
+    this.#controlStream.close();
+    this.#pageSender?.close();
   }
 
   #onSourceEvent(event: QemuSourceEvent): void {
@@ -123,11 +123,11 @@ export class PageCarrier implements Carrier {
 
   #sendPages(): void {
     const { link, transferId, epoch, profile } = this.#options;
-    const region = this.#source.pages();
+    const region = this.#streamSplitter.pages();
     if (region === null) return;
     const transfer = { transferId: pagesTransferId(transferId), epoch };
     try {
-      this.#pages = link.sendPages(
+      this.#pageSender = link.sendPages(
         { ...transfer, digestKey: this.#digestKey, profile, region },
         (event) => {
           if (event.type === 'failed') this.#reportFailure(event.error);
@@ -136,7 +136,7 @@ export class PageCarrier implements Carrier {
     } finally {
       region.close();
     }
-    link.cache?.((done) => complete(() => this.#openRam(), done));
+    link.cache?.((done) => completeFromPromise(() => this.#openRam(), done));
   }
 
   /**

@@ -25,7 +25,7 @@ export async function openSourceDigests(
   const marksDiscarded = hasBalloon && key !== null;
   return {
     ...openRamDigests({ pid, memoryBytes, nodes, marksDiscarded }, key),
-    uncompared: hasModules ? 'memory modules are verified only on the direct path' : null,
+    coverageWarning: hasModules ? 'memory modules are verified only on the direct path' : null,
     blocks: nodes.map(({ name }) => name),
   };
 }

@@ -8,12 +8,12 @@ import { isInsideDirectories } from '../../../protocols/vmm/allow-list.ts';
 import type { CephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
 import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 
-const PROGRAM = fileURLToPath(
+const RBD_ID_PROGRAM = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-rbd-id', import.meta.url),
 );
 const ANSWER_TIMEOUT_MS = 5_000;
 /** The snapshot id with which the kernel's client names the image itself. */
-const NO_SNAPSHOT = 2n ** 64n - 2n;
+const NO_SNAPSHOT_ID = 2n ** 64n - 2n;
 
 const clusterQueues = new KeyedSerialQueue();
 
@@ -28,17 +28,19 @@ export async function findCephImage(
   image: CephImage,
   access: CephAccess,
 ): Promise<FoundVolume | null> {
-  const output = mayRead(image.conf, access)
+  const output = mayReadCephConfig(image.conf, access)
     ? await runCephProgram(image, access).catch(() => '')
     : '';
   if (output === 'missing') return null;
-  const issued = /^[\da-f-]{36}:\d+:\w+$/.test(output) ? [`rbd:${output}:${NO_SNAPSHOT}`] : [];
-  const identity = { isDevice: true, issued, inode: null, probe: null };
+  const uniqueNames = /^[\da-f-]{36}:\d+:\w+$/.test(output)
+    ? [`rbd:${output}:${NO_SNAPSHOT_ID}`]
+    : [];
+  const identity = { isDevice: true, issued: uniqueNames, inode: null, probe: null };
   return { identity, localId: JSON.stringify(image), probes: null, label: '' };
 }
 
 /** Another host names the file. Without `qemu.allow.paths`, it can make QEMU read any file anyway. */
-function mayRead(conf: string, { qemu, trustedFiles = [] }: CephAccess): boolean {
+function mayReadCephConfig(conf: string, { qemu, trustedFiles = [] }: CephAccess): boolean {
   return (
     conf === '' || !qemu?.allow?.paths || isInsideDirectories(conf, ['/etc/ceph', ...trustedFiles])
   );
@@ -54,6 +56,6 @@ async function runCephProgram(
   return await clusterQueues.run(`${conf} ${monitors}`, async () => {
     signal.throwIfAborted();
     const env = { ...process.env, ...qemu?.env };
-    return (await promisify(execFile)(PROGRAM, args, { env, signal })).stdout;
+    return (await promisify(execFile)(RBD_ID_PROGRAM, args, { env, signal })).stdout;
   });
 }

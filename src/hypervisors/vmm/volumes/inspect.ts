@@ -4,8 +4,8 @@ import type {
   NamedVolume,
   ProbePurpose,
   SampleDepth,
-  Samples,
   VolumeHost,
+  VolumeSamples,
 } from '../../../ports/volumes.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 
@@ -14,7 +14,7 @@ export function findVolume(host: VolumeHost, file: string): Steps<FoundVolume | 
 }
 
 /** False if that cannot be told cheaply. `localId` is from an earlier `findVolume`. */
-export function* isUnchanged(
+export function* isVolumeUnchanged(
   host: VolumeHost,
   { file, identity: { isDevice, probe } }: NamedVolume,
   localId: string | undefined,
@@ -27,12 +27,12 @@ export function samplesOf(
   host: VolumeHost,
   file: string,
   depth: SampleDepth,
-): Steps<Samples | null> {
+): Steps<VolumeSamples | null> {
   return call((done) => host.sample(file, depth, done));
 }
 
 /** Leaves out what is no volume of this host. With a `purpose`, each file gets a fresh probe. */
-export function* identify(
+export function* identifyVolumes(
   host: VolumeHost,
   files: readonly string[],
   purpose?: ProbePurpose,
@@ -42,7 +42,7 @@ export function* identify(
     const foundVolume = yield* findVolume(host, file);
     if (foundVolume === null) continue;
     const probe = purpose
-      ? yield* call<string | null>((done) => host.writeProbe(file, purpose, done))
+      ? yield* call<string | null>((done) => host.writeProbeToken(file, purpose, done))
       : null;
     volumes.push({ file, identity: { ...foundVolume.identity, probe } });
   }

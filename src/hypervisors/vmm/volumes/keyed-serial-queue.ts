@@ -1,4 +1,4 @@
-const WAITING_MAX = 1024;
+const QUEUE_LENGTH_MAX = 1024;
 
 /** Runs the work for each key in the order of the calls. Rejects once too much waits for one key. */
 export class KeyedSerialQueue {
@@ -6,13 +6,14 @@ export class KeyedSerialQueue {
 
   async run<T>(key: string, work: () => Promise<T>): Promise<T> {
     const queue = this.#queues.get(key) ?? { last: Promise.resolve(), length: 0 };
-    if (queue.length === WAITING_MAX) throw new Error(`${WAITING_MAX} calls wait for its storage`);
-    const working = queue.last.then(work, work);
-    queue.last = working;
+    if (queue.length === QUEUE_LENGTH_MAX)
+      throw new Error(`${QUEUE_LENGTH_MAX} calls wait for its storage`);
+    const pendingResult = queue.last.then(work, work);
+    queue.last = pendingResult;
     queue.length += 1;
     this.#queues.set(key, queue);
     try {
-      return await working;
+      return await pendingResult;
     } finally {
       queue.length -= 1;
       if (queue.length === 0) this.#queues.delete(key);

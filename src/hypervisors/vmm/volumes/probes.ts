@@ -8,16 +8,16 @@ import { constants } from 'node:fs';
 import { type FileHandle, rename, rm, stat, statfs } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { ProbePurpose, VolumeIdentity } from '../../../ports/volumes.ts';
-import { mountOf, withFile } from '../../image-files.ts';
+import { mountIdOf, withFile } from '../../image-files.ts';
 import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 
 /** Per purpose. Older tokens serve concurrent dry runs, and a log that lacks the newest. */
 const TOKENS_PER_PURPOSE_MAX = 32;
-const BYTES_MAX = 4096;
+const PROBE_FILE_BYTES_MAX = 4096;
 const NO_INODE = '-';
 const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 /** The `statfs(2)` magic numbers of file systems that may number their inodes for each mount. */
-const UNSTABLE_INODES = {
+const UNSTABLE_INODE_FS_TYPES = {
   cifs: 0xff534d42,
   smb2: 0xfe534d42,
   fuse: 0x65735546,
@@ -26,24 +26,26 @@ const UNSTABLE_INODES = {
   exfat: 0x2011bab0,
 };
 
-const writes = new KeyedSerialQueue();
+const probeWriteQueues = new KeyedSerialQueue();
 
-export async function inodeOf(file: string): Promise<VolumeIdentity['inode']> {
+export async function stableInodeOf(file: string): Promise<VolumeIdentity['inode']> {
   if (!(await hasStableInodes(file))) return null;
   const { ino, birthtimeNs } = await stat(file, { bigint: true });
   return { number: String(ino), bornNs: birthtimeNs > 0n ? String(birthtimeNs) : null };
 }
 
 /** `image` is a regular file, named without links. See `FoundVolume.probes`. */
-export async function readProbes(image: string): Promise<readonly string[] | null> {
+export async function readProbeTokens(image: string): Promise<readonly string[] | null> {
   // A file that is mounted by itself has nothing to do with its neighbours. Opening the directory
   // also makes an NFS client forget that the probe was absent.
-  const [directory, imageMount] = [await mountOf(dirname(image)), await mountOf(image)];
+  const [directory, imageMount] = [await mountIdOf(dirname(image)), await mountIdOf(image)];
   if (directory !== null && imageMount !== null && directory !== imageMount) return null;
-  return withFile(probeOf(image), READ_FLAGS, async (probe) => {
-    const [written, ...tokens] = await linesOf(probe);
-    const actual = await inodeLine(probe, image);
-    return written === actual || [written, actual].includes(NO_INODE) ? tokens : [];
+  return withFile(probePathOf(image), READ_FLAGS, async (probe) => {
+    const [recordedInode, ...tokens] = await linesOf(probe);
+    const actualInode = await inodeLine(probe, image);
+    return recordedInode === actualInode || [recordedInode, actualInode].includes(NO_INODE)
+      ? tokens
+      : [];
   }).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'EIO') throw error;
     return error.code === 'ENOENT' ? [] : null;
@@ -51,48 +53,56 @@ export async function readProbes(image: string): Promise<readonly string[] | nul
 }
 
 /** Whether a valid probe beside `image` holds `token`. Rejects if it cannot be read. */
-export function hasProbe(image: string, token: string): Promise<boolean> {
-  return withFile(probeOf(image), READ_FLAGS, async (probe) => {
-    const [written, ...tokens] = await linesOf(probe);
+export function hasProbeToken(image: string, token: string): Promise<boolean> {
+  return withFile(probePathOf(image), READ_FLAGS, async (probe) => {
+    const [recordedInode, ...tokens] = await linesOf(probe);
     if (!tokens.includes(token)) return false;
-    return written === NO_INODE || written === String((await probe.stat({ bigint: true })).ino);
+    return (
+      recordedInode === NO_INODE ||
+      recordedInode === String((await probe.stat({ bigint: true })).ino)
+    );
   });
 }
 
 async function linesOf(probe: FileHandle): Promise<readonly string[]> {
-  const { buffer, bytesRead } = await probe.read(Buffer.alloc(BYTES_MAX), 0, BYTES_MAX, 0);
+  const { buffer, bytesRead } = await probe.read(
+    Buffer.alloc(PROBE_FILE_BYTES_MAX),
+    0,
+    PROBE_FILE_BYTES_MAX,
+    0,
+  );
   return buffer.toString('latin1', 0, bytesRead).split('\n');
 }
 
 export function writeProbe(image: string, purpose: ProbePurpose): Promise<string | null> {
-  return writes.run(image, () => addToken(image, purpose));
+  return probeWriteQueues.run(image, () => addToken(image, purpose));
 }
 
 async function addToken(image: string, purpose: ProbePurpose): Promise<string | null> {
-  const before = await readProbes(image);
-  if (before === null) return null;
+  const existingTokens = await readProbeTokens(image);
+  if (existingTokens === null) return null;
   const token = `${purpose}-${randomBytes(16).toString('hex')}`;
-  const displaced = before
+  const evictedTokens = existingTokens
     .filter((each) => each.startsWith(purpose))
     .slice(TOKENS_PER_PURPOSE_MAX - 1);
-  const tokens = [token, ...before.filter((each) => !displaced.includes(each))];
-  const draft = join(dirname(image), `.dwcp-${token}`);
+  const tokens = [token, ...existingTokens.filter((each) => !evictedTokens.includes(each))];
+  const temporaryPath = join(dirname(image), `.dwcp-${token}`);
   try {
-    await withFile(draft, 'wx', async (probe) => {
+    await withFile(temporaryPath, 'wx', async (probe) => {
       await probe.writeFile([await inodeLine(probe, image), ...tokens].join('\n'));
       // Another host's agent may be another user. Some file systems have no modes to change.
       await probe.chmod(0o644).catch(() => {});
       await probe.sync();
     });
-    await rename(draft, probeOf(image));
+    await rename(temporaryPath, probePathOf(image));
   } finally {
-    await rm(draft, { force: true });
+    await rm(temporaryPath, { force: true });
   }
   await withFile(dirname(image), 'r', (directory) => directory.sync());
   return token;
 }
 
-function probeOf(image: string): string {
+function probePathOf(image: string): string {
   return join(dirname(image), `.${basename(image)}.dwcp`);
 }
 
@@ -102,5 +112,5 @@ async function inodeLine(probe: FileHandle, image: string): Promise<string> {
 }
 
 async function hasStableInodes(file: string): Promise<boolean> {
-  return !Object.values(UNSTABLE_INODES).includes((await statfs(file)).type);
+  return !Object.values(UNSTABLE_INODE_FS_TYPES).includes((await statfs(file)).type);
 }

@@ -2,7 +2,7 @@
 import { createHash, webcrypto } from 'node:crypto';
 import { constants } from 'node:fs';
 import { inspectFile } from '../../../native.ts';
-import type { SampleDepth, Samples } from '../../../ports/volumes.ts';
+import type { SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
 import { withFile } from '../../image-files.ts';
 
 declare const WebAssembly: {
@@ -13,38 +13,38 @@ const MIB = 2 ** 20;
 const WASM_PAGE_BYTES = 65_536;
 /** Hosts compare their samples, so every release must take the same ones. */
 const SAMPLE_BYTES = { quick: 32_768, thorough: MIB };
-const SPREAD_SAMPLES = 64;
+const SPREAD_SAMPLE_COUNT = 64;
 /** Partition tables, superblocks and qcow2's tables are here, so it is read in full. */
 const HEAD_BYTES = 2 * MIB;
-const READERS = 2;
+const CONCURRENT_READERS = 2;
 
-export function sampleVolume(file: string, depth: SampleDepth): Promise<Samples> {
+export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSamples> {
   return withFile(file, constants.O_RDONLY | constants.O_DIRECT, async (volume) => {
     const { sizeBytes } = inspectFile(volume.fd);
     const zeros = Buffer.alloc(SAMPLE_BYTES[depth]);
-    const unread = offsetsOf(sizeBytes, zeros.length).entries();
+    const unreadOffsets = sampleOffsetsOf(sizeBytes, zeros.length).entries();
     const digests: string[] = [];
     let isBlank = true;
-    const readOn = async (): Promise<void> => {
+    const readRemainingSamples = async (): Promise<void> => {
       const buffer = alignedBuffer(zeros.length);
-      for (const [at, offset] of unread) {
+      for (const [at, offset] of unreadOffsets) {
         const { bytesRead } = await volume.read(buffer, 0, buffer.length, offset);
         isBlank &&= buffer.fill(0, bytesRead).equals(zeros);
         const digest = await webcrypto.subtle.digest('SHA-256', buffer);
         digests[at] = Buffer.from(digest).toString('base64', 0, 15);
       }
     };
-    await Promise.all(Array.from({ length: READERS }, readOn));
+    await Promise.all(Array.from({ length: CONCURRENT_READERS }, readRemainingSamples));
     const summary = createHash('sha256').update(`${sizeBytes} ${digests}`).digest('base64');
     return { digests, summary, isBlank, isWhole: digests.length * zeros.length >= sizeBytes };
   });
 }
 
-function offsetsOf(sizeBytes: number, sampleBytes: number): readonly number[] {
+function sampleOffsetsOf(sizeBytes: number, sampleBytes: number): readonly number[] {
   const last = Math.max(0, Math.ceil(sizeBytes / sampleBytes) - 1);
   const head = Array.from({ length: HEAD_BYTES / sampleBytes }, (_, at) => Math.min(at, last));
-  const spread = Array.from({ length: SPREAD_SAMPLES }, (_, at) =>
-    Math.floor(((at + 1) * last) / SPREAD_SAMPLES),
+  const spread = Array.from({ length: SPREAD_SAMPLE_COUNT }, (_, at) =>
+    Math.floor(((at + 1) * last) / SPREAD_SAMPLE_COUNT),
   );
   return [...new Set([...head, ...spread])].map((index) => index * sampleBytes);
 }

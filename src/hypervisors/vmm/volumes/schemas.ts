@@ -6,9 +6,9 @@ import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { isCephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
 
 export const VOLUMES_MAX = 512;
-export const NAMES_MAX = 32;
+export const ISSUED_NAMES_MAX = 32;
 /** The key in the launch data. */
-export const SOURCE_VOLUMES = 'sourceVolumes';
+export const SOURCE_VOLUMES_KEY = 'sourceVolumes';
 
 const text = z.string().max(1024);
 
@@ -19,18 +19,20 @@ export const namedVolumeSchema: z.ZodType<NamedVolume> = z.object({
     .refine((name) => name.startsWith('/') || isCephImage(name)),
   identity: z.object({
     isDevice: z.boolean(),
-    issued: z.array(text).max(NAMES_MAX),
+    issued: z.array(text).max(ISSUED_NAMES_MAX),
     inode: z.object({ number: text, bornNs: text.nullable() }).nullable(),
     probe: text.nullable(),
   }),
 });
 
-const samples = z.object({ summary: text, isBlank: z.boolean() }).nullable();
-const sourcesSchema = z.array(namedVolumeSchema.and(z.object({ samples }))).max(VOLUMES_MAX);
+const samplesSchema = z.object({ summary: text, isBlank: z.boolean() }).nullable();
+const sourceVolumesSchema = z
+  .array(namedVolumeSchema.and(z.object({ samples: samplesSchema })))
+  .max(VOLUMES_MAX);
 
 /** Empty if the source runs an older release. */
 export function parseSourceVolumes({ launch }: GuestDescription): readonly SourceVolume[] {
-  const { data } = sourcesSchema.safeParse(launch[SOURCE_VOLUMES] ?? []);
+  const { data } = sourceVolumesSchema.safeParse(launch[SOURCE_VOLUMES_KEY] ?? []);
   if (data !== undefined) return data;
   throw protocolViolation("the source sent an invalid list of the VM's volumes");
 }

@@ -29,9 +29,9 @@ export interface RunCommand {
   readonly command: Uint8Array;
 }
 
-const OPEN = 0;
-const RUN = 1;
-const CLOSE = 2;
+const OPEN_OPCODE = 0;
+const RUN_OPCODE = 1;
+const CLOSE_OPCODE = 2;
 const U64_BYTES = 8;
 const RUN_HEADER_BYTES = 1 + 3 * U64_BYTES;
 const HIGH_WORD_FACTOR = 2 ** 32;
@@ -42,11 +42,11 @@ export function encodeSessionCommand(command: SessionCommand): Uint8Array {
   if (command.kind === 'open') {
     const { nonce } = command;
     assert(nonce === undefined || nonce.length === NONCE_BYTES, 'a nonce has the right length');
-    return Uint8Array.of(OPEN, ...(nonce ?? []));
+    return Uint8Array.of(OPEN_OPCODE, ...(nonce ?? []));
   }
   if (command.kind === 'close') {
     const bytes = new Uint8Array(1 + U64_BYTES);
-    bytes[0] = CLOSE;
+    bytes[0] = CLOSE_OPCODE;
     putU64(bytes, 1, command.session);
     return bytes;
   }
@@ -55,26 +55,26 @@ export function encodeSessionCommand(command: SessionCommand): Uint8Array {
   return bytes;
 }
 
-/** Writes at offset `at`, so that commands which go to the log together can share a buffer. */
-export function putRunCommand(bytes: Uint8Array, at: number, command: RunCommand): void {
-  bytes[at] = RUN;
-  putU64(bytes, at + 1, command.session);
-  putU64(bytes, at + 9, command.sequence);
-  putU64(bytes, at + 17, command.answeredThrough);
-  bytes.set(command.command, at + RUN_HEADER_BYTES);
+/** Writes at offset `offset`, so that commands which go to the log together can share a buffer. */
+export function putRunCommand(bytes: Uint8Array, offset: number, command: RunCommand): void {
+  bytes[offset] = RUN_OPCODE;
+  putU64(bytes, offset + 1, command.session);
+  putU64(bytes, offset + 9, command.sequence);
+  putU64(bytes, offset + 17, command.answeredThrough);
+  bytes.set(command.command, offset + RUN_HEADER_BYTES);
 }
 
 /** Returns null for malformed bytes. Every replica sees the same bytes and ignores them alike. */
 export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
   switch (bytes[0]) {
-    case OPEN:
+    case OPEN_OPCODE:
       if (bytes.length === 1) return { kind: 'open' };
       return bytes.length === 1 + NONCE_BYTES ? { kind: 'open', nonce: bytes.subarray(1) } : null;
-    case CLOSE: {
+    case CLOSE_OPCODE: {
       const session = bytes.length === 1 + U64_BYTES ? getU64(bytes, 1) : null;
       return session === null ? null : { kind: 'close', session };
     }
-    case RUN: {
+    case RUN_OPCODE: {
       if (bytes.length < RUN_HEADER_BYTES) return null;
       const session = getU64(bytes, 1);
       const sequence = getU64(bytes, 9);
@@ -92,35 +92,36 @@ export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
  * Returns the sequence number if `bytes` is a `run` command of `session`, without a full decode.
  */
 export function peekSequence(session: number, bytes: Uint8Array): number | null {
-  if (bytes[0] !== RUN || bytes.length < RUN_HEADER_BYTES) return null;
+  if (bytes[0] !== RUN_OPCODE || bytes.length < RUN_HEADER_BYTES) return null;
   return getU64(bytes, 1) === session ? getU64(bytes, 9) : null;
 }
 
 /** The bytes that a session adds to each command. */
 export const SESSION_OVERHEAD_BYTES: number = RUN_HEADER_BYTES;
 
-export function putU64(bytes: Uint8Array, at: number, value: number): void {
+export function putU64(bytes: Uint8Array, offset: number, value: number): void {
   assertSafeInteger(value, 'a number in a session command');
-  putU32(bytes, at, Math.floor(value / HIGH_WORD_FACTOR));
-  putU32(bytes, at + 4, value);
+  putU32(bytes, offset, Math.floor(value / HIGH_WORD_FACTOR));
+  putU32(bytes, offset + 4, value);
 }
 
 /** Writes byte by byte, because creating a DataView per number costs more than the write. */
-function putU32(bytes: Uint8Array, at: number, value: number): void {
+function putU32(bytes: Uint8Array, offset: number, value: number): void {
   const low = value >>> 0;
-  bytes[at] = low >>> 24;
-  bytes[at + 1] = low >>> 16;
-  bytes[at + 2] = low >>> 8;
-  bytes[at + 3] = low;
+  bytes[offset] = low >>> 24;
+  bytes[offset + 1] = low >>> 16;
+  bytes[offset + 2] = low >>> 8;
+  bytes[offset + 3] = low;
 }
 
-export function getU64(bytes: Uint8Array, at: number): number | null {
-  if (at + U64_BYTES > bytes.length) return null;
-  const value = getU32(bytes, at) * HIGH_WORD_FACTOR + getU32(bytes, at + 4);
+export function getU64(bytes: Uint8Array, offset: number): number | null {
+  if (offset + U64_BYTES > bytes.length) return null;
+  const value = getU32(bytes, offset) * HIGH_WORD_FACTOR + getU32(bytes, offset + 4);
   return Number.isSafeInteger(value) ? value : null;
 }
 
-function getU32(bytes: Uint8Array, at: number): number {
-  const high = ((bytes[at] ?? 0) << 16) | ((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0);
-  return high * 256 + (bytes[at + 3] ?? 0);
+function getU32(bytes: Uint8Array, offset: number): number {
+  const high =
+    ((bytes[offset] ?? 0) << 16) | ((bytes[offset + 1] ?? 0) << 8) | (bytes[offset + 2] ?? 0);
+  return high * 256 + (bytes[offset + 3] ?? 0);
 }

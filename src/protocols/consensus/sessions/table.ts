@@ -94,10 +94,10 @@ export class SessionTable {
     if (oldest !== null) this.#sessions.delete(oldest.id);
   }
 
-  #forgetAnswered(session: Session, through: number): void {
+  #forgetAnswered(session: Session, answeredThrough: number): void {
     // Skip the scan if nothing new was acknowledged, as for all but the first command of a batch.
-    if (through <= session.answeredThrough) return;
-    session.answeredThrough = through;
+    if (answeredThrough <= session.answeredThrough) return;
+    session.answeredThrough = answeredThrough;
     for (const sequence of session.answers.keys()) {
       if (sequence <= session.answeredThrough) session.answers.delete(sequence);
     }
@@ -105,12 +105,12 @@ export class SessionTable {
 
   /** Sorts everything, so that replicas with the same history produce the same bytes. */
   encode(): Uint8Array {
-    const parts: Uint8Array[] = [encodeNumbers(this.#sessions.size)];
+    const parts: Uint8Array[] = [encodeU64s(this.#sessions.size)];
     for (const session of [...this.#sessions.values()].sort((a, b) => a.id - b.id)) {
       const { id, lastUsedIndex, answeredThrough, answers } = session;
-      parts.push(encodeNumbers(id, lastUsedIndex, answeredThrough, answers.size));
+      parts.push(encodeU64s(id, lastUsedIndex, answeredThrough, answers.size));
       for (const [sequence, answer] of [...answers].sort(([a], [b]) => a - b)) {
-        parts.push(encodeNumbers(sequence, answer.length), answer);
+        parts.push(encodeU64s(sequence, answer.length), answer);
       }
     }
     return concatBytes(parts);
@@ -118,49 +118,53 @@ export class SessionTable {
 
   /** Replaces the whole table. `bytes` must come from `encode`. */
   restore(bytes: Uint8Array): void {
-    const reader = new Reader(bytes);
+    const reader = new SessionTableReader(bytes);
     const sessions: Map<number, Session> = new Map();
-    for (let remaining = reader.number(); remaining > 0; remaining -= 1) {
-      const [id, usedAt, answeredThrough] = [reader.number(), reader.number(), reader.number()];
+    for (let sessionsLeft = reader.number(); sessionsLeft > 0; sessionsLeft -= 1) {
+      const [id, lastUsedIndex, answeredThrough] = [
+        reader.number(),
+        reader.number(),
+        reader.number(),
+      ];
       const answers: Map<number, Uint8Array> = new Map();
-      for (let more = reader.number(); more > 0; more -= 1) {
+      for (let answersLeft = reader.number(); answersLeft > 0; answersLeft -= 1) {
         const sequence = reader.number();
         answers.set(sequence, reader.bytes(reader.number()));
       }
-      sessions.set(id, { id, lastUsedIndex: usedAt, answeredThrough, answers });
+      sessions.set(id, { id, lastUsedIndex: lastUsedIndex, answeredThrough, answers });
     }
     assert(reader.isAtEnd, 'a session table has no trailing bytes');
     this.#sessions = sessions;
   }
 }
 
-class Reader {
+class SessionTableReader {
   readonly #bytes: Uint8Array;
-  #at = 0;
+  #offset = 0;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
   }
 
   get isAtEnd(): boolean {
-    return this.#at === this.#bytes.length;
+    return this.#offset === this.#bytes.length;
   }
 
   number(): number {
-    const value = getU64(this.#bytes, this.#at);
+    const value = getU64(this.#bytes, this.#offset);
     assert(value !== null, 'the digest of the snapshot was checked');
-    this.#at += U64_BYTES;
+    this.#offset += U64_BYTES;
     return value;
   }
 
   bytes(count: number): Uint8Array {
-    assert(this.#at + count <= this.#bytes.length, 'the digest of the snapshot was checked');
-    this.#at += count;
-    return this.#bytes.slice(this.#at - count, this.#at);
+    assert(this.#offset + count <= this.#bytes.length, 'the digest of the snapshot was checked');
+    this.#offset += count;
+    return this.#bytes.slice(this.#offset - count, this.#offset);
   }
 }
 
-function encodeNumbers(...values: readonly number[]): Uint8Array {
+function encodeU64s(...values: readonly number[]): Uint8Array {
   const bytes = new Uint8Array(values.length * U64_BYTES);
   for (const [at, value] of values.entries()) putU64(bytes, at * U64_BYTES, value);
   return bytes;

@@ -10,16 +10,16 @@ import {
 } from '../../../ports/libvirt/daemon.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { isInsideDirectories, pathRefusal, refusal } from '../../vmm/allow-list.ts';
+import { isInsideDirectories, pathNotAllowedError, refusal } from '../../vmm/allow-list.ts';
 import { attributeAt, descendants, find, findAll } from '../xml.ts';
-import { disablesSecurityProfile, FEATURES } from './features.ts';
+import { disablesSecurityProfile, RESTRICTED_FEATURES } from './features.ts';
 import {
-  DEVICES,
-  DOMAIN_TYPE,
+  DEVICE_SECTIONS,
+  DOMAIN_SECTIONS,
+  DOMAIN_TYPE_PATTERN,
   type PathUse,
-  type Rule,
-  SETTINGS,
-  type Section,
+  type SectionSchema,
+  type ValueRule,
 } from './vocabulary.ts';
 
 export interface DomainPolicy extends LibvirtAllowed {
@@ -27,21 +27,21 @@ export interface DomainPolicy extends LibvirtAllowed {
   readonly networks: readonly string[];
 }
 
-export interface NamedPath {
+export interface ReferencedPath {
   readonly path: string;
   readonly use: PathUse;
 }
 
-const CEPH_CONFIGURATION = '/etc/ceph/ceph.conf';
+const DEFAULT_CEPH_CONFIG_PATH = '/etc/ceph/ceph.conf';
 const IMAGE_DIRECTORIES = ['/var/lib/libvirt/images', '/var/lib/libvirt/boot'];
-const DEFAULT_DIRECTORIES: Readonly<Record<PathUse, readonly string[]>> = {
+const DEFAULT_DIRECTORIES_BY_USE: Readonly<Record<PathUse, readonly string[]>> = {
   image: IMAGE_DIRECTORIES,
   nvram: [...IMAGE_DIRECTORIES, '/var/lib/libvirt/qemu/nvram'],
   firmware: [...IMAGE_DIRECTORIES, '/usr/share', '/usr/lib/ipxe'],
   output: ['/var/log/libvirt/qemu', '/var/lib/libvirt/qemu/channel', '/run/libvirt/qemu/channel'],
 };
 /** libvirtd runs in `/`, so these name a file even without a slash. */
-const PATH_ATTRIBUTE =
+const PATH_ATTRIBUTE_PATTERN =
   /^(?:\w*(?:path|file|dir|socket)|dev|evdev|tty|template|tap|vhost|rendernode)$/i;
 
 /** Throws unless the policy allows all of the domain. Returns the paths that it names. */
@@ -49,33 +49,37 @@ export function checkDomainXml(
   domain: XmlElement,
   id: DomainId,
   policy: DomainPolicy,
-): readonly NamedPath[] {
-  const only = (name: string): string =>
+): readonly ReferencedPath[] {
+  const joinedTextOf = (name: string): string =>
     findAll(domain, name)
       .map(({ text }) => text)
       .join('\0');
-  if (domain.name !== 'domain' || only('name') !== id.name || only('uuid') !== id.uuid) {
+  if (
+    domain.name !== 'domain' ||
+    joinedTextOf('name') !== id.name ||
+    joinedTextOf('uuid') !== id.uuid
+  ) {
     throw new DwcpError('ERR_DWCP_PROTOCOL', `the XML for "${id.name}" describes another domain`);
   }
-  const paths: NamedPath[] = [];
-  const check = (
-    place: string,
+  const paths: ReferencedPath[] = [];
+  const checkSection = (
+    sectionPath: string,
     root: XmlElement,
-    knownSections: Readonly<Record<string, Section>>,
+    knownSections: Readonly<Record<string, SectionSchema>>,
   ): void => {
-    if (policy.unchecked?.includes(place)) return;
+    if (policy.unchecked?.includes(sectionPath)) return;
     const refuse = (what: string): never => {
-      throw refusal(id.name, what, `add "${place}" to libvirt.allow.unchecked`);
+      throw refusal(id.name, what, `add "${sectionPath}" to libvirt.allow.unchecked`);
     };
     const section = Object.hasOwn(knownSections, root.name) ? knownSections[root.name] : undefined;
     const values = section
-      ? collectRuledValues(root, section, refuse)
-      : (firmwareFiles(root) ?? refuse(`<${root.name}>`));
-    for (const value of values) paths.push(...checkValue(value, id.name, policy, refuse));
-    checkFeatures(root, id.name, policy);
+      ? collectValuesWithRules(root, section, refuse)
+      : (fwCfgFiles(root) ?? refuse(`<${root.name}>`));
+    for (const value of values) paths.push(...checkValueAllowed(value, id.name, policy, refuse));
+    checkFeaturesAllowed(root, id.name, policy);
   };
   for (const [key, value] of Object.entries(domain.attributes)) {
-    if (key === 'type' ? DOMAIN_TYPE.test(value) : /^(?:id$|xmlns:)/.test(key)) continue;
+    if (key === 'type' ? DOMAIN_TYPE_PATTERN.test(value) : /^(?:id$|xmlns:)/.test(key)) continue;
     throw new DwcpError(
       'ERR_DWCP_PROTOCOL',
       `the XML for "${id.name}" is not that of a QEMU domain`,
@@ -83,28 +87,28 @@ export function checkDomainXml(
   }
   for (const part of domain.children) {
     if (part.name === 'devices')
-      for (const one of part.children) check(`devices/${one.name}`, one, DEVICES);
-    else if (part.name !== 'metadata') check(part.name, part, SETTINGS);
+      for (const one of part.children) checkSection(`devices/${one.name}`, one, DEVICE_SECTIONS);
+    else if (part.name !== 'metadata') checkSection(part.name, part, DOMAIN_SECTIONS);
   }
   return paths;
 }
 
-interface RuledValue {
+interface ValueWithRule {
   /** As the user would find it in the XML. */
   readonly displayName: string;
   readonly value: string;
-  readonly rule: Rule;
+  readonly rule: ValueRule;
 }
 
-type Refuse = (what: string) => never;
+type ThrowRefusal = (what: string) => never;
 
 /** Returns the values that have a rule, and refuses any other that could name a file. */
-function collectRuledValues(
+function collectValuesWithRules(
   root: XmlElement,
-  { elements, rules }: Section,
-  refuse: Refuse,
-): RuledValue[] {
-  const values: RuledValue[] = [];
+  { elements, rules }: SectionSchema,
+  refuse: ThrowRefusal,
+): ValueWithRule[] {
+  const values: ValueWithRule[] = [];
   for (const one of descendants(root)) {
     const { name, attributes, text, tail } = one;
     const isKnown = one === root || elements === 'any' || elements.includes(name);
@@ -113,7 +117,7 @@ function collectRuledValues(
     if (!isKnown || !isPlain) refuse(`<${name}> in <${root.name}>`);
     const unsafeReason = unsafeAttributeReason(one);
     if (unsafeReason !== null) refuse(unsafeReason);
-    values.push(...impliedServers(one, refuse));
+    values.push(...impliedCephServers(one, refuse));
     const pairs = [...Object.entries(attributes), ...(text === '' ? [] : [['', text] as const])];
     for (const [attribute, value] of pairs) {
       const key = attribute === '' ? name : `${name}@${attribute}`;
@@ -124,7 +128,7 @@ function collectRuledValues(
       if (rule !== undefined) values.push({ displayName, value, rule });
       else if (
         value.includes('/') ||
-        PATH_ATTRIBUTE.test(attribute) ||
+        PATH_ATTRIBUTE_PATTERN.test(attribute) ||
         /:|^xmlns$/.test(attribute)
       ) {
         // <boot dev='hd'/> names a kind of device.
@@ -136,10 +140,10 @@ function collectRuledValues(
 }
 
 function ruleOf(
-  rules: Section['rules'],
+  rules: SectionSchema['rules'],
   key: string,
   { attributes }: XmlElement,
-): Rule | undefined {
+): ValueRule | undefined {
   const isWritableFlash =
     key === 'loader' && attributes['type'] === 'pflash' && attributes['readonly'] !== 'yes';
   if (isWritableFlash) return 'image';
@@ -164,24 +168,24 @@ function unsafeAttributeReason(part: XmlElement): string | null {
 }
 
 /** A Ceph disk without a server uses those of a configuration file, which then stands for them. */
-function impliedServers(layer: XmlElement, refuse: Refuse): RuledValue[] {
+function impliedCephServers(layer: XmlElement, refuse: ThrowRefusal): ValueWithRule[] {
   const isLayer = layer.name === 'disk' || layer.name === 'backingStore';
   if (!isLayer || layer.attributes['type'] !== 'network') return [];
   return findAll(layer, 'source').flatMap((source) => {
     if (find(source, 'host') !== undefined) return [];
     if (source.attributes['protocol'] !== 'rbd') refuse('a network disk that names no server');
-    const value = attributeAt(source, 'config', 'file') ?? CEPH_CONFIGURATION;
+    const value = attributeAt(source, 'config', 'file') ?? DEFAULT_CEPH_CONFIG_PATH;
     return { displayName: `a Ceph disk on the servers of ${value}`, value, rule: 'server' };
   });
 }
 
 /** The files of a `<qemu:commandline>` that only has `-fw_cfg`, as for Ignition. Null for all else. */
-function firmwareFiles({ name, children }: XmlElement): RuledValue[] | null {
+function fwCfgFiles({ name, children }: XmlElement): ValueWithRule[] | null {
   const isPlain = (arg: XmlElement): boolean =>
     arg.name === 'qemu:arg' && Object.keys(arg.attributes).join() === 'value';
   if (name !== 'qemu:commandline' || !children.every(isPlain)) return null;
   const args = children.map(({ attributes }) => attributes['value']);
-  const files: RuledValue[] = [];
+  const files: ValueWithRule[] = [];
   for (let at = 0; at < args.length; at += 2) {
     const value = /^(?:name=)?opt\/[\w./-]+,file=([^,]+)$/.exec(args[at + 1] ?? '')?.[1];
     if (args[at] !== '-fw_cfg' || value === undefined) return null;
@@ -190,21 +194,25 @@ function firmwareFiles({ name, children }: XmlElement): RuledValue[] | null {
   return files;
 }
 
-function checkFeatures(section: XmlElement, vm: string, { features = [] }: LibvirtAllowed): void {
+function checkFeaturesAllowed(
+  section: XmlElement,
+  vm: string,
+  { features = [] }: LibvirtAllowed,
+): void {
   const parts = descendants(section);
   for (const feature of LIBVIRT_FEATURES.filter((each) => !features.includes(each))) {
-    const { what, isUsedBy } = FEATURES[feature];
+    const { description, isUsedBy } = RESTRICTED_FEATURES[feature];
     if (parts.some((part) => isUsedBy(part, section)))
-      throw refusal(vm, what, `add "${feature}" to libvirt.allow.features`);
+      throw refusal(vm, description, `add "${feature}" to libvirt.allow.features`);
   }
 }
 
-function checkValue(
-  { displayName, value, rule }: RuledValue,
+function checkValueAllowed(
+  { displayName, value, rule }: ValueWithRule,
   vm: string,
   policy: DomainPolicy,
-  refuse: Refuse,
-): NamedPath[] {
+  refuse: ThrowRefusal,
+): ReferencedPath[] {
   if (rule instanceof RegExp) return rule.test(value) ? [] : refuse(displayName);
   if (typeof rule === 'object') {
     if (!rule.trusted.test(value) && !policy.trustedFiles?.includes(value))
@@ -214,34 +222,37 @@ function checkValue(
         'and no other host can write to that file, add it to libvirt.allow.trustedFiles',
       );
   } else if (rule === 'network') {
-    if (!isListed(value, policy.networks))
+    if (!matchesAnyPattern(value, policy.networks))
       throw refusal(vm, displayName, 'add it to network.allow');
   } else if (rule === 'server') {
-    checkServer(vm, value, policy, displayName);
+    checkServerAllowed(vm, value, policy, displayName);
   } else {
-    if (!isInsideDirectories(value, directoriesFor(rule, policy)))
-      throw pathRefusal(vm, value, 'libvirt.allow.paths');
+    if (!isInsideDirectories(value, allowedDirectoriesFor(rule, policy)))
+      throw pathNotAllowedError(vm, value, 'libvirt.allow.paths');
     return [{ path: value, use: rule }];
   }
   return [];
 }
 
-export function checkServer(
+export function checkServerAllowed(
   vm: string,
   server: string,
   { servers = [] }: LibvirtAllowed,
   displayName: string = `a disk on ${server}`,
 ): void {
-  if (!isListed(server, servers))
+  if (!matchesAnyPattern(server, servers))
     throw refusal(vm, displayName, `add "${server.slice(0, 255)}" to libvirt.allow.servers`);
 }
 
-function isListed(value: string, patterns: readonly string[]): boolean {
+function matchesAnyPattern(value: string, patterns: readonly string[]): boolean {
   return patterns.some((one) =>
     one.endsWith('*') ? value.startsWith(one.slice(0, -1)) : one === value,
   );
 }
 
-export function directoriesFor(use: PathUse, { paths = [] }: LibvirtAllowed): readonly string[] {
-  return [...DEFAULT_DIRECTORIES[use], ...paths];
+export function allowedDirectoriesFor(
+  use: PathUse,
+  { paths = [] }: LibvirtAllowed,
+): readonly string[] {
+  return [...DEFAULT_DIRECTORIES_BY_USE[use], ...paths];
 }

@@ -2,37 +2,37 @@
 import type { LibvirtFeature } from '../../../ports/libvirt/daemon.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 
-interface Feature {
+interface RestrictedFeature {
   /** Completes "the VM has". */
-  readonly what: string;
+  readonly description: string;
   /** `section` is the child of `<domain>` or `<devices>` that is, or contains, `part`. */
   readonly isUsedBy: (part: XmlElement, section: XmlElement) => boolean;
 }
 
 const SOCKET_NIC_TYPES = ['vhostuser', 'client', 'server', 'mcast', 'udp'];
-const SOCKET_PORTS = ['unix', 'tcp', 'udp'];
+const SOCKET_CHARDEV_TYPES = ['unix', 'tcp', 'udp'];
 
-export const FEATURES: Readonly<Record<LibvirtFeature, Feature>> = {
+export const RESTRICTED_FEATURES: Readonly<Record<LibvirtFeature, RestrictedFeature>> = {
   'scsi-passthrough': {
-    what: "a disk that passes the guest's SCSI commands to the storage",
+    description: "a disk that passes the guest's SCSI commands to the storage",
     isUsedBy: ({ name, attributes }) => name === 'disk' && attributes['device'] === 'lun',
   },
   'raw-scsi': {
-    what: "a disk whose SCSI commands bypass the kernel's filter",
+    description: "a disk whose SCSI commands bypass the kernel's filter",
     isUsedBy: ({ attributes: { rawio = 'no', sgio = 'filtered' } }) =>
       rawio !== 'no' || sgio !== 'filtered',
   },
   'usb-passthrough': {
-    what: 'a USB device of the host',
+    description: 'a USB device of the host',
     isUsedBy: ({ name, attributes }) => name === 'hostdev' && attributes['type'] === 'usb',
   },
-  sockets: { what: 'a device that connects to a socket', isUsedBy: connectsToHostService },
+  sockets: { description: 'a device that connects to a socket', isUsedBy: connectsToHostService },
   'existing-taps': {
-    what: "a network card on an existing tap, which may be another VM's",
+    description: "a network card on an existing tap, which may be another VM's",
     isUsedBy: ({ name, attributes: { managed = 'yes' } }) => name === 'target' && managed !== 'yes',
   },
   unconfined: {
-    what: 'a <seclabel> that turns AppArmor or SELinux off',
+    description: 'a <seclabel> that turns AppArmor or SELinux off',
     isUsedBy: disablesSecurityProfile,
   },
 };
@@ -49,5 +49,5 @@ function connectsToHostService({ name, attributes }: XmlElement, section: XmlEle
   const { type = '' } = section.attributes;
   if (name === 'interface') return SOCKET_NIC_TYPES.includes(type);
   if (name === 'host') return attributes['transport'] === 'unix';
-  return name === 'source' && SOCKET_PORTS.includes(type) && attributes['mode'] !== 'bind';
+  return name === 'source' && SOCKET_CHARDEV_TYPES.includes(type) && attributes['mode'] !== 'bind';
 }

@@ -10,44 +10,44 @@
 export type PathUse = 'image' | 'nvram' | 'firmware' | 'output';
 
 /** A value must match a pattern, or be a path, a network or a storage server that this host allows. */
-export type Rule = RegExp | PathUse | 'network' | 'server' | TrustedFile;
+export type ValueRule = RegExp | PathUse | 'network' | 'server' | TrustedFileRule;
 
 /** A file that decides which code runs. The host must list it, unless it matches `trusted`. */
-interface TrustedFile {
+interface TrustedFileRule {
   readonly trusted: RegExp;
 }
 
-export interface Section {
+export interface SectionSchema {
   /** The names of the elements inside it, at any depth. `any`: they only describe virtual hardware. */
   readonly elements: readonly string[] | 'any';
   /** By `element@attribute`, or `element` for its text. Values without a rule may not name a file. */
-  readonly rules: Readonly<Record<string, Rule>>;
+  readonly rules: Readonly<Record<string, ValueRule>>;
 }
 
 const ANY_TEXT = /(?:)/;
 const NO_MATCH = /(?!)/;
 const splitWords = (list: string): string[] => list.trim().split(/\s+/);
 const oneOf = (list: string): RegExp => new RegExp(`^(?:${splitWords(list).join('|')})$`);
-const section = (elements: string, rules: Section['rules'] = {}): Section => ({
+const section = (elements: string, rules: SectionSchema['rules'] = {}): SectionSchema => ({
   elements: splitWords(elements),
   rules,
 });
-const device = (elements: string, rules: Section['rules'] = {}): Section =>
+const deviceSection = (elements: string, rules: SectionSchema['rules'] = {}): SectionSchema =>
   section(`address alias acpi boot driver model target zpci ${elements}`, rules);
-const sameSectionFor = (names: string, one: Section): Record<string, Section> =>
+const sameSectionFor = (names: string, one: SectionSchema): Record<string, SectionSchema> =>
   Object.fromEntries(splitWords(names).map((name) => [name, one]));
 
 /** A file may be exempt from relabelling. A label of its own could give it to any user. */
-const NO_RELABEL = { 'seclabel@relabel': /^no$/ };
+const NO_RELABEL_RULE = { 'seclabel@relabel': /^no$/ };
 const CHARACTER_DEVICES = 'serial parallel console channel redirdev smartcard';
-const PTY = /^\/dev\/pts\/\d+$/;
-const IMAGE_TYPE = oneOf('file block volume network');
+const PTY_PATH_PATTERN = /^\/dev\/pts\/\d+$/;
+const IMAGE_TYPE_PATTERN = oneOf('file block volume network');
 /** Other formats name further files in ways that we do not read. */
-const IMAGE_FORMAT = oneOf('raw qcow2');
+const IMAGE_FORMAT_PATTERN = oneOf('raw qcow2');
 
-export const DOMAIN_TYPE: RegExp = oneOf('kvm qemu');
+export const DOMAIN_TYPE_PATTERN: RegExp = oneOf('kvm qemu');
 
-export const SETTINGS: Readonly<Record<string, Section>> = {
+export const DOMAIN_SECTIONS: Readonly<Record<string, SectionSchema>> = {
   ...sameSectionFor(
     `name uuid hwuuid genid maxMemory memory currentMemory memoryBacking memtune numatune vcpu vcpus iothreads
      iothreadids defaultiothread cputune cpu features clock pm perf keywrap on_poweroff on_reboot on_crash
@@ -68,7 +68,7 @@ export const SETTINGS: Readonly<Record<string, Section>> = {
   os: section(
     'type boot bootmenu smbios bios firmware feature loader nvram source seclabel kernel initrd dtb shim cmdline acpi table',
     {
-      ...NO_RELABEL,
+      ...NO_RELABEL_RULE,
       loader: 'firmware',
       'nvram@template': 'firmware',
       'nvram@type': /^file$/,
@@ -86,26 +86,26 @@ export const SETTINGS: Readonly<Record<string, Section>> = {
   seclabel: section('label imagelabel', { 'seclabel@type': oneOf('dynamic none') }),
 };
 
-export const DEVICES: Readonly<Record<string, Section>> = {
+export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
   emulator: section('', {
     emulator: {
       trusted: /^\/usr\/(?:local\/)?(?:bin|libexec)\/(?:qemu-system-\w+|qemu-kvm|kvm)(?:-spice)?$/,
     },
   }),
-  disk: device(
+  disk: deviceSection(
     `source seclabel host auth secret encryption backingStore format readonly shareable serial wwn vendor product
      geometry blockio metadata_cache max_size iothreads iothread queue iotune group_name size_iops_sec
      config snapshot initiator iqn reservations reconnect timeout readahead ssl cookies cookie slices slice
      cipher ivgen throttlefilters throttlefilter
-     ${splitWords('total read write').flatMap(throttleElements).join(' ')}`,
+     ${splitWords('total read write').flatMap(ioThrottleElementNames).join(' ')}`,
     {
-      ...NO_RELABEL,
-      'disk@type': IMAGE_TYPE,
+      ...NO_RELABEL_RULE,
+      'disk@type': IMAGE_TYPE_PATTERN,
       'disk@device': oneOf('disk cdrom floppy lun'),
       'reservations@managed': /^yes$/,
-      'backingStore@type': IMAGE_TYPE,
-      'driver@type': IMAGE_FORMAT,
-      'format@type': IMAGE_FORMAT,
+      'backingStore@type': IMAGE_TYPE_PATTERN,
+      'driver@type': IMAGE_FORMAT_PATTERN,
+      'format@type': IMAGE_FORMAT_PATTERN,
       'source@file': 'image',
       'source@dev': 'image',
       'source@protocol': oneOf('rbd iscsi nbd gluster http https ftp ftps'),
@@ -124,8 +124,8 @@ export const DEVICES: Readonly<Record<string, Section>> = {
     },
   ),
   lease: section('lockspace key target', { 'target@path': 'image' }),
-  hostdev: device('source vendor product', { 'hostdev@mode': /^subsystem$/ }),
-  interface: device(
+  hostdev: deviceSection('source vendor product', { 'hostdev@mode': /^subsystem$/ }),
+  interface: deviceSection(
     `mac source link mtu rom vlan tag virtualport parameters bandwidth inbound outbound filterref parameter port
      tune sndbuf coalesce rx frames host guest script downscript ip backend portForward range local reconnect teaming`,
     {
@@ -146,15 +146,15 @@ export const DEVICES: Readonly<Record<string, Section>> = {
   ),
   ...sameSectionFor(
     CHARACTER_DEVICES,
-    device('source seclabel log protocol reconnect clipboard mouse', {
-      ...NO_RELABEL,
+    deviceSection('source seclabel log protocol reconnect clipboard mouse', {
+      ...NO_RELABEL_RULE,
       ...Object.fromEntries(
         splitWords(CHARACTER_DEVICES).map((name) => [
           `${name}@type`,
           oneOf('pty null vc file dev unix tcp udp spicevmc spiceport qemu-vdagent'),
         ]),
       ),
-      'console@tty': PTY,
+      'console@tty': PTY_PATH_PATTERN,
       'source@path': 'output',
       'smartcard@mode': /^passthrough$/,
       'log@file': 'output',
@@ -170,31 +170,34 @@ export const DEVICES: Readonly<Record<string, Section>> = {
       'listen@socket': 'output',
     },
   ),
-  tpm: device('backend encryption active_pcr_banks sha1 sha256 sha384 sha512 profile source', {
-    'backend@type': /^emulator$/,
-    'source@path': 'image',
-  }),
-  rng: device('rate backend', {
+  tpm: deviceSection(
+    'backend encryption active_pcr_banks sha1 sha256 sha384 sha512 profile source',
+    {
+      'backend@type': /^emulator$/,
+      'source@path': 'image',
+    },
+  ),
+  rng: deviceSection('rate backend', {
     'backend@model': oneOf('random builtin'),
     backend: /^\/dev\/(?:u?random|hwrng)$/,
   }),
-  memory: device('size node block requested current source nodemask pagesize', {
+  memory: deviceSection('size node block requested current source nodemask pagesize', {
     'memory@model': oneOf('dimm virtio-mem'),
   }),
   audio: section('input output settings', { 'audio@type': oneOf('none spice') }),
-  input: device('', { 'input@type': oneOf('mouse tablet keyboard') }),
-  video: device('acceleration resolution', {
+  input: deviceSection('', { 'input@type': oneOf('mouse tablet keyboard') }),
+  video: deviceSection('acceleration resolution', {
     'driver@name': /^qemu$/,
     'acceleration@rendernode': NO_MATCH,
   }),
   redirfilter: section('usbdev'),
   ...sameSectionFor(
     'controller memballoon sound watchdog panic hub iommu vsock',
-    device('master node pcihole64 stats codec audio cid iothreads iothread queue'),
+    deviceSection('master node pcihole64 stats codec audio cid iothreads iothread queue'),
   ),
 };
 
-function throttleElements(direction: string): string[] {
+function ioThrottleElementNames(direction: string): string[] {
   const limits = [`${direction}_bytes_sec`, `${direction}_iops_sec`];
   return limits.flatMap((limit) => [limit, `${limit}_max`, `${limit}_max_length`]);
 }

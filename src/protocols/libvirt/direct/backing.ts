@@ -3,11 +3,11 @@ import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { attributeAt, element, find, findAll, textAt, update, withChild } from '../xml.ts';
+import { attributeAt, element, find, findAll, textAt, updateElements, withChild } from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
 const NUMA_BACKENDS_MIN_VERSION = 5.2;
-const EXTERNAL_DEVICES: Readonly<Record<string, readonly string[]>> = {
+const EXTERNAL_WRITER_DEVICE_TYPES: Readonly<Record<string, readonly string[]>> = {
   hostdev: ['pci', 'mdev', 'scsi_host'],
   interface: ['hostdev', 'vdpa', 'vhostuser'],
   disk: ['nvme', 'vhostvdpa', 'vhostuser'],
@@ -16,13 +16,13 @@ const EXTERNAL_DEVICES: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Names a device that rules the direct path out. Null if there is none. */
-export function deviceObstacle(domain: XmlElement): string | null {
+export function memoryDeviceObstacle(domain: XmlElement): string | null {
   if (find(domain, 'devices/shmem') !== undefined) {
     return 'it has a <shmem> device, whose memory other programs write';
   }
   const models = findAll(domain, 'devices/memory').map(({ attributes }) => attributes['model']);
-  const other = models.find((model) => model !== 'dimm');
-  return other === undefined ? null : `it has a memory device of the model ${other}`;
+  const nonDimmModel = models.find((model) => model !== 'dimm');
+  return nonDimmModel === undefined ? null : `it has a memory device of the model ${nonDimmModel}`;
 }
 
 /** Says why the domain cannot gain the direct path by migrating. Null if it can. */
@@ -36,29 +36,29 @@ export function obstacleToAddingSharedRam(domain: XmlElement): string | null {
   if (findAll(domain, 'cpu/numa/cell').some(isPrivate)) {
     return "one of its NUMA nodes has memAccess='private'";
   }
-  return deviceObstacle(domain);
+  return memoryDeviceObstacle(domain);
 }
 
 /** Names a device whose back-end writes to the RAM from outside of QEMU. Null if there is none. */
-export function externalDevice(domain: XmlElement): string | null {
-  for (const [path, types] of Object.entries(EXTERNAL_DEVICES)) {
-    const found = findAll(domain, `devices/${path}`).map(
+export function externalWriterObstacle(domain: XmlElement): string | null {
+  for (const [path, types] of Object.entries(EXTERNAL_WRITER_DEVICE_TYPES)) {
+    const presentTypes = findAll(domain, `devices/${path}`).map(
       ({ attributes }) => attributes['type'] ?? attributes['name'],
     );
-    const type = types.find((each) => found.includes(each));
+    const type = types.find((each) => presentTypes.includes(each));
     if (type !== undefined) return `its ${type} device writes to its RAM, bypassing QEMU`;
   }
   return null;
 }
 
 export function hasExplicitMemoryBacking(domain: XmlElement): boolean {
-  const isSet = (path: string, name: string): boolean =>
+  const hasAttribute = (path: string, name: string): boolean =>
     findAll(domain, path).some(({ attributes }) => name in attributes);
   return (
     findAll(domain, 'memoryBacking').some(({ children }) => children.length > 0) ||
     findAll(domain, 'devices/memory/source').length > 0 ||
-    isSet('devices/memory', 'access') ||
-    isSet('cpu/numa/cell', 'memAccess')
+    hasAttribute('devices/memory', 'access') ||
+    hasAttribute('cpu/numa/cell', 'memAccess')
   );
 }
 
@@ -86,15 +86,15 @@ export function withSharedRam(domain: XmlElement, directory: BackingDirectory): 
       'Run "dwcp doctor --libvirt" there. It says how to mount a tmpfs.',
     );
   }
-  const inFile = withChild(backing, element('source', { type: 'file' }));
-  return withChild(domain, withChild(inFile, element('access', { mode: 'shared' })));
+  const fileBacking = withChild(backing, element('source', { type: 'file' }));
+  return withChild(domain, withChild(fileBacking, element('access', { mode: 'shared' })));
 }
 
 /** Gives the domain the kind of RAM that its definition asks for, as before it gained shared RAM. */
-export function withDefinedRam(domain: XmlElement, definition: XmlElement): XmlElement {
-  const restore = (root: XmlElement, path: string): XmlElement =>
-    update(root, path, () => find(definition, path) ?? null);
-  return ['memoryBacking/source', 'memoryBacking/access'].reduce(restore, domain);
+export function withDefinitionsBacking(domain: XmlElement, definition: XmlElement): XmlElement {
+  const restoreElement = (root: XmlElement, path: string): XmlElement =>
+    updateElements(root, path, () => find(definition, path) ?? null);
+  return ['memoryBacking/source', 'memoryBacking/access'].reduce(restoreElement, domain);
 }
 
 /** Whether libvirt creates the domain's RAM in its `memory_backing_dir`. */
@@ -104,7 +104,7 @@ export function usesBackingDirectory(domain: XmlElement): boolean {
 }
 
 /** Throws if the RAM does not fit. A guest that fills its tmpfs is killed by SIGBUS. */
-export function checkFreeSpace({ path, freeBytes }: BackingDirectory, memoryBytes: number): void {
+export function checkTmpfsSpace({ path, freeBytes }: BackingDirectory, memoryBytes: number): void {
   if (freeBytes === null || memoryBytes <= freeBytes) return;
   const what = `the VM's RAM takes ${formatBytes(memoryBytes)}, but ${path} at the destination has room for ${formatBytes(freeBytes)}`;
   throw new DwcpError('ERR_DWCP_NO_ROOM', what, {

@@ -1,6 +1,6 @@
 /** What the source tells the destination about a domain's RAM, in `GuestDescription.launch`. */
 import type { GuestDescription, IncomingEndpoint } from '../../../ports/hypervisor.ts';
-import { readEndpoint } from '../../vmm/endpoint.ts';
+import { decodeQemuEndpoint } from '../../vmm/endpoint.ts';
 
 export interface RamParameters {
   /** The layout of the shared RAM that the source offers to copy directly. Null for QEMU's stream. */
@@ -27,6 +27,6 @@ export function readRamParameters(launch: GuestDescription['launch']): RamParame
 }
 
 /** Whether the destination has accepted the direct path. */
-export function isDirect(endpoint: IncomingEndpoint): boolean {
-  return readEndpoint(endpoint).memory.path === 'direct';
+export function acceptsDirectPath(endpoint: IncomingEndpoint): boolean {
+  return decodeQemuEndpoint(endpoint).memory.path === 'direct';
 }

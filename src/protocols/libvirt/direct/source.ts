@@ -14,15 +14,15 @@ import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
-import { setCapabilities } from '../../vmm/settings.ts';
+import { setCapabilitiesCommand } from '../../vmm/settings.ts';
 import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 
 /** Set as late as possible, because `virsh managedsave` would leave the RAM out too. */
-const IGNORE_SHARED_RAM = setCapabilities({ 'x-ignore-shared': true });
+const IGNORE_SHARED_RAM_COMMAND = setCapabilitiesCommand({ 'x-ignore-shared': true });
 /** QEMU sends its video memory before it pauses the VM. Rounds keep up with the guest meanwhile. */
-const CATCH_UP_AFTER_MS = 200;
+const CATCH_UP_ROUND_DELAY_MS = 200;
 
 type Phase =
   | 'copying'
@@ -38,24 +38,29 @@ type Phase =
   | 'failed'
   | 'closed';
 
-const FINAL_PHASES = ['failed', 'closed'] as const;
+const TERMINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
   copying: ['leavingRamOut', 'closed'],
-  leavingRamOut: ['pausing', ...FINAL_PHASES],
-  pausing: ['catchingUp', 'lastRound', ...FINAL_PHASES],
-  catchingUp: ['pausing', 'endingRound', ...FINAL_PHASES],
-  endingRound: ['lastRound', ...FINAL_PHASES],
-  lastRound: ['sendingDevices', ...FINAL_PHASES],
-  sendingDevices: ['checkingNesting', 'copied', ...FINAL_PHASES],
-  checkingNesting: ['copied', ...FINAL_PHASES],
+  leavingRamOut: ['pausing', ...TERMINAL_PHASES],
+  pausing: ['catchingUp', 'lastRound', ...TERMINAL_PHASES],
+  catchingUp: ['pausing', 'endingRound', ...TERMINAL_PHASES],
+  endingRound: ['lastRound', ...TERMINAL_PHASES],
+  lastRound: ['sendingDevices', ...TERMINAL_PHASES],
+  sendingDevices: ['checkingNesting', 'copied', ...TERMINAL_PHASES],
+  checkingNesting: ['copied', ...TERMINAL_PHASES],
   copied: ['closed'],
   failed: ['closed'],
   closed: [],
 };
 
 /** The effects that are answered under their own name. */
-type WorkTag = 'perform' | 'round' | 'lastRound';
-export type DirectTag = ThrottleTag | WorkTag | 'leaveRamOut' | 'catchUp' | 'nesting';
+type SelfTaggedEffectType = 'perform' | 'round' | 'lastRound';
+export type DirectRequestTag =
+  | ThrottleTag
+  | SelfTaggedEffectType
+  | 'leaveRamOut'
+  | 'catchUp'
+  | 'nesting';
 
 export type DirectInput =
   | { readonly type: 'stopAndCopy' | 'paused' | 'close' }
@@ -65,32 +70,32 @@ export type DirectInput =
 export type DirectEffect =
   | ThrottleEffect
   | SourceEffect<never>
-  | { readonly type: WorkTag | 'releaseDevices' };
+  | { readonly type: SelfTaggedEffectType | 'releaseDevices' };
 
-type Effects = readonly (DirectEffect | ProcessEffect<DirectTag>)[];
+type Effects = readonly (DirectEffect | ProcessEffect<DirectRequestTag>)[];
 
 const SET_CATCH_UP_TIMER = {
   type: 'setTimer',
   tag: 'catchUp',
-  afterMs: CATCH_UP_AFTER_MS,
+  afterMs: CATCH_UP_ROUND_DELAY_MS,
 } as const;
 const CANCEL_CATCH_UP_TIMER = { type: 'cancelTimer', tag: 'catchUp' } as const;
 
 export class DirectDomainSource {
   readonly #vm: string;
-  readonly #mayNest: boolean;
+  readonly #mayRunNestedGuests: boolean;
   readonly #phases: Phases<Phase>;
   readonly #throttle = new VcpuThrottle();
-  #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
+  #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
 
-  /** `mayNest`: the guest may start a nested guest during the migration. */
-  constructor(vm: string, mayNest: boolean) {
+  /** `mayRunNestedGuests`: the guest may start a nested guest during the migration. */
+  constructor(vm: string, mayRunNestedGuests: boolean) {
     this.#vm = vm;
-    this.#mayNest = mayNest;
+    this.#mayRunNestedGuests = mayRunNestedGuests;
     this.#phases = new Phases(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
   }
 
-  step(input: DirectInput | ProcessInput<DirectTag>): Effects {
+  step(input: DirectInput | ProcessInput<DirectRequestTag>): Effects {
     if (this.#phases.is('closed') || (this.#phases.is('failed') && input.type !== 'close')) {
       return [];
     }
@@ -100,7 +105,7 @@ export class DirectDomainSource {
       case 'stopAndCopy':
         return this.#enter(
           'leavingRamOut',
-          execute('leaveRamOut', IGNORE_SHARED_RAM.command, IGNORE_SHARED_RAM.args),
+          execute('leaveRamOut', IGNORE_SHARED_RAM_COMMAND.command, IGNORE_SHARED_RAM_COMMAND.args),
         );
       case 'paused':
         // The throttle stays until now, or the VM would dirty more than the last round may carry.
@@ -129,7 +134,7 @@ export class DirectDomainSource {
     return this.step({ type: 'pagesFailed', error: endedBeforeLastPagesError() });
   }
 
-  #onReply(tag: DirectTag, outcome: Outcome<unknown>): Effects {
+  #onReply(tag: DirectRequestTag, outcome: Outcome<unknown>): Effects {
     if (tag === 'throttle') return this.#throttle.onReply(outcome);
     if (tag === 'renewal') return [];
     if (!outcome.ok) return this.#fail(outcome.error);
@@ -140,7 +145,7 @@ export class DirectDomainSource {
         if (this.#phases.is('catchingUp')) return this.#enter('pausing', SET_CATCH_UP_TIMER);
         return this.#enter('lastRound', { type: 'lastRound' });
       case 'lastRound':
-        this.#lastRound = outcome.value as RoundReport;
+        this.#lastRoundReport = outcome.value as RoundReport;
         return this.#enter('sendingDevices', { type: 'releaseDevices' });
       case 'nesting': {
         const error = nestingError(this.#vm, outcome.value);
@@ -149,8 +154,8 @@ export class DirectDomainSource {
       default: {
         if (!this.#phases.is('sendingDevices')) return this.#fail(endedBeforeLastPagesError());
         const { staysPaused = false } = outcome.value as RoundReport;
-        this.#lastRound = { ...this.#lastRound, staysPaused };
-        if (!this.#mayNest) return this.#onCopied();
+        this.#lastRoundReport = { ...this.#lastRoundReport, staysPaused };
+        if (!this.#mayRunNestedGuests) return this.#onCopied();
         const { command, args } = QUERY_NESTING;
         return this.#enter('checkingNesting', execute('nesting', command, args));
       }
@@ -158,7 +163,7 @@ export class DirectDomainSource {
   }
 
   #onCopied(): Effects {
-    return this.#enter('copied', requestSucceeded('stopAndCopy', this.#lastRound));
+    return this.#enter('copied', requestSucceeded('stopAndCopy', this.#lastRoundReport));
   }
 
   #enter(phase: Phase, ...effects: Effects): Effects {

@@ -11,7 +11,7 @@ import { diskFilesOf, disksOf } from './domain-disks.ts';
 
 /** Throws for a writable disk that is neither copied nor known to be shared. */
 export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskParameters): void {
-  const settled = new Set([...copied, ...shared].map(({ file }) => file));
+  const coveredFiles = new Set([...copied, ...shared].map(({ file }) => file));
   for (const { name, file, isReadOnly, isNetwork, isEmpty, isShareable } of disksOf(domain)) {
     if (isReadOnly || isNetwork || isEmpty) continue;
     if (file === null) {
@@ -21,7 +21,7 @@ export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskPar
     }
     if (isShareable && !shared.some((disk) => disk.file === file))
       throw shareableDiskCopyError(name, file);
-    if (settled.has(file)) continue;
+    if (coveredFiles.has(file)) continue;
     const what = `cannot migrate the VM: disk "${name}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
       hint: 'Copy it with --disks auto, or put it on storage that both hosts can access and declare it shared with --shared-disk.',
@@ -37,14 +37,17 @@ function shareableDiskCopyError(name: string, file: string): DwcpError {
 }
 
 /** Throws for a copied disk with the dirty bitmap of a checkpoint, which its copy would lack. */
-export function refuseCheckpoints({ copied }: DiskParameters, nodes: readonly BlockNode[]): void {
+export function checkNoCheckpointLost(
+  { copied }: DiskParameters,
+  nodes: readonly BlockNode[],
+): void {
   for (const { name, nodeName } of copied) {
     const bitmaps = nodes.find((node) => node.name === nodeName)?.bitmaps ?? [];
-    const lost = bitmaps.find((bitmap) => !isDwcpName(bitmap.name));
-    if (lost === undefined) continue;
+    const checkpointBitmap = bitmaps.find((bitmap) => !isDwcpName(bitmap.name));
+    if (checkpointBitmap === undefined) continue;
     throw cannotCopyError(
       name,
-      `checkpoint "${lost.name}" would be lost; virsh checkpoint-delete deletes it`,
+      `checkpoint "${checkpointBitmap.name}" would be lost; virsh checkpoint-delete deletes it`,
     );
   }
 }

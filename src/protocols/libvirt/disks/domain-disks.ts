@@ -1,7 +1,7 @@
 /** The disks in a domain's XML. */
 
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import { cephName, monitorAddress } from '../../vmm/disks/ceph-names.ts';
+import { formatRbdName, monitorAddress } from '../../vmm/disks/ceph-names.ts';
 import { attributeAt, find, findAll } from '../xml.ts';
 
 export interface DomainDisk {
@@ -23,16 +23,16 @@ export interface DomainDisk {
 }
 
 export function disksOf(domain: XmlElement): readonly DomainDisk[] {
-  return findAll(domain, 'devices/disk').map(diskOf);
+  return findAll(domain, 'devices/disk').map(parseDomainDisk);
 }
 
-export function diskOf(disk: XmlElement): DomainDisk {
+export function parseDomainDisk(disk: XmlElement): DomainDisk {
   const source = find(disk, 'source')?.attributes ?? {};
   const isRemovable = ['floppy', 'cdrom'].includes(disk.attributes['device'] ?? '');
   return {
     name: attributeAt(disk, 'target', 'dev') ?? '',
     format: attributeAt(disk, 'driver', 'type') ?? 'raw',
-    file: fileOf(disk),
+    file: sourceFileOf(disk),
     backingFiles: backingFilesOf(disk),
     isReadOnly: find(disk, 'readonly') !== undefined || disk.attributes['device'] === 'cdrom',
     isShareable: find(disk, 'shareable') !== undefined,
@@ -43,20 +43,25 @@ export function diskOf(disk: XmlElement): DomainDisk {
   };
 }
 
-/** Every file and block device that the disks name, apart from the disks in `except`. */
-export function diskFilesOf(domain: XmlElement, except: readonly string[] = []): readonly string[] {
+/** Every file and block device that the disks name, apart from the disks in `excludedFiles`. */
+export function diskFilesOf(
+  domain: XmlElement,
+  excludedFiles: readonly string[] = [],
+): readonly string[] {
   return disksOf(domain).flatMap(({ file, backingFiles }) => {
     if (file === null) return backingFiles;
-    return except.includes(file) ? [] : [file, ...backingFiles];
+    return excludedFiles.includes(file) ? [] : [file, ...backingFiles];
   });
 }
 
 export function nvramFilesOf(domain: XmlElement): readonly string[] {
-  return findAll(domain, 'os/nvram').flatMap((nvram) => fileOf(nvram) ?? (nvram.text.trim() || []));
+  return findAll(domain, 'os/nvram').flatMap(
+    (nvram) => sourceFileOf(nvram) ?? (nvram.text.trim() || []),
+  );
 }
 
 /** The path in the `<source>` of a disk, a backing store or an NVRAM. */
-export function fileOf(layer: XmlElement): string | null {
+export function sourceFileOf(layer: XmlElement): string | null {
   return (
     attributeAt(layer, 'source', layer.attributes['type'] === 'block' ? 'dev' : 'file') ?? null
   );
@@ -70,10 +75,12 @@ export function cephNameOf(disk: XmlElement): string | null {
     .join();
   const user = (find(disk, 'source/auth') ?? find(disk, 'auth'))?.attributes['username'] ?? '';
   const conf = attributeAt(disk, 'source/config', 'file') ?? '';
-  return cephName(attributeAt(disk, 'source', 'name') ?? '', { user, conf, monitors });
+  return formatRbdName(attributeAt(disk, 'source', 'name') ?? '', { user, conf, monitors });
 }
 
 function backingFilesOf(layer: XmlElement): readonly string[] {
-  const below = find(layer, 'backingStore');
-  return below === undefined ? [] : [fileOf(below) ?? [], backingFilesOf(below)].flat();
+  const backingStore = find(layer, 'backingStore');
+  return backingStore === undefined
+    ? []
+    : [sourceFileOf(backingStore) ?? [], backingFilesOf(backingStore)].flat();
 }

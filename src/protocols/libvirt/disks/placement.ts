@@ -3,34 +3,38 @@
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { element, find, update, withAttributes, withChild } from '../xml.ts';
-import { diskOf } from './domain-disks.ts';
-import { volumeOf } from './pool-volumes.ts';
+import { element, find, updateElements, withAttributes, withChild } from '../xml.ts';
+import { parseDomainDisk } from './domain-disks.ts';
+import { poolVolumeOf } from './pool-volumes.ts';
 
-const NO_VOLUME = { pool: null, volume: null, mode: null };
+const CLEARED_VOLUME_ATTRIBUTES = { pool: null, volume: null, mode: null };
 
 /**
  * Serves the running domain and its definition alike. The definition may call a disk by another name,
  * or lack it, so disks are matched by their file.
  */
-export function withImages(domain: XmlElement, images: readonly PlacedImage[]): XmlElement {
-  return update(domain, 'devices/disk', (disk) => {
-    const { file, name } = diskOf(disk);
+export function withPlacedImages(domain: XmlElement, images: readonly PlacedImage[]): XmlElement {
+  return updateElements(domain, 'devices/disk', (disk) => {
+    const { file, name } = parseDomainDisk(disk);
     const image = images.find(({ sourceFile }) => sourceFile === file);
     if (image === undefined) return disk;
     if (image.limitBytes !== null) throw deviceTooLargeError(name, image);
     // The copy may lack backing files that the original had. libvirt finds the rest in its header.
-    return withSource(
-      update(disk, 'backingStore', () => null),
+    return withDiskSource(
+      updateElements(disk, 'backingStore', () => null),
       image,
     );
   });
 }
 
-function withSource(disk: XmlElement, { file, isDevice }: PlacedImage): XmlElement {
-  if (volumeOf(disk)?.file === file) return disk;
-  const path = { ...NO_VOLUME, file: isDevice ? null : file, dev: isDevice ? file : null };
-  const source = withAttributes(find(disk, 'source') ?? element('source'), path);
+function withDiskSource(disk: XmlElement, { file, isDevice }: PlacedImage): XmlElement {
+  if (poolVolumeOf(disk)?.file === file) return disk;
+  const sourceAttributes = {
+    ...CLEARED_VOLUME_ATTRIBUTES,
+    file: isDevice ? null : file,
+    dev: isDevice ? file : null,
+  };
+  const source = withAttributes(find(disk, 'source') ?? element('source'), sourceAttributes);
   return withChild(withAttributes(disk, { type: isDevice ? 'block' : 'file' }), source);
 }
 

@@ -6,7 +6,7 @@
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { descendants, find, findAll, update, withAttributes } from '../xml.ts';
+import { descendants, find, findAll, updateElements, withAttributes } from '../xml.ts';
 
 export interface Pool {
   readonly name: string;
@@ -34,16 +34,16 @@ export type VolumeLocation =
   | { readonly protocol: string; readonly name: string };
 
 /** Reads a disk or a backing store. Null unless it is a volume. */
-export function volumeOf(layer: XmlElement): PoolVolume | null {
+export function poolVolumeOf(layer: XmlElement): PoolVolume | null {
   const { pool, volume, mode, file = null } = find(layer, 'source')?.attributes ?? {};
   if (layer.attributes['type'] !== 'volume' || !pool || !volume) return null;
   return { pool, name: volume, usesQemuIscsi: mode === 'direct', file };
 }
 
-export function volumesOf(domain: XmlElement): readonly PoolVolume[] {
+export function poolVolumesOf(domain: XmlElement): readonly PoolVolume[] {
   return findAll(domain, 'devices/disk')
     .flatMap(descendants)
-    .flatMap((layer) => volumeOf(layer) ?? []);
+    .flatMap((layer) => poolVolumeOf(layer) ?? []);
 }
 
 /** Null for an unknown pool, and for the host's device of a LUN, which only libvirt can name. */
@@ -61,15 +61,17 @@ export function locateInPool(
 
 export function withVolumeLocations(
   domain: XmlElement,
-  placeOf: (volume: PoolVolume) => VolumeLocation | null,
+  locationOf: (volume: PoolVolume) => VolumeLocation | null,
 ): XmlElement {
-  const placed = (layer: XmlElement): XmlElement => {
-    const volume = volumeOf(layer);
-    const place = (volume && placeOf(volume)) ?? {};
-    const own = update(layer, 'source', (source) => withAttributes(source, place));
-    return update(own, 'backingStore', placed);
+  const withLocation = (layer: XmlElement): XmlElement => {
+    const volume = poolVolumeOf(layer);
+    const location = (volume && locationOf(volume)) ?? {};
+    const updatedLayer = updateElements(layer, 'source', (source) =>
+      withAttributes(source, location),
+    );
+    return updateElements(updatedLayer, 'backingStore', withLocation);
   };
-  return update(domain, 'devices/disk', placed);
+  return updateElements(domain, 'devices/disk', withLocation);
 }
 
 /** Throws unless the volume is at `path` on both hosts. dwcp has checked that path and no other. */

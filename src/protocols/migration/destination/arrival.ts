@@ -10,27 +10,27 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import { admissionRefusedError } from '../errors.ts';
 import { parametersForAttempt } from '../page-space.ts';
 import {
+  crcFallbackMessage,
   isReattachable,
   type MigrationParameters,
-  olderPeerMessage,
   survivesAgentRestart,
 } from '../types.ts';
 import { storeArrivalRecord } from './commit.ts';
-import { discardNow, fail } from './discard.ts';
+import { discardNow, failBeforeCommit } from './discard.ts';
 import { onPostcopyMemoryDone } from './postcopy.ts';
-import { openIncoming } from './program.ts';
+import { openIncomingAfterEmbedder } from './program.ts';
 import { recordIncomingMigration } from './reattach.ts';
-import { finish } from './settlement.ts';
+import { finishMigration } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 import type { PreparedGuest } from './types.ts';
 
-export function prepare(state: DestinationState, parameters: MigrationParameters): void {
+export function prepareIncomingVm(state: DestinationState, parameters: MigrationParameters): void {
   if (parameters.digestKey === undefined)
-    state.logDecision('unkeyed', olderPeerMessage(state.options.from));
+    state.logDecision('unkeyed', crcFallbackMessage(state.options.from));
   state.enter('preparing', 'reserving memory for the VM');
-  openIncoming(state, {
+  openIncomingAfterEmbedder(state, {
     type: 'prepareIncoming',
-    terms: parametersForAttempt(parameters, state.attempt),
+    terms: parametersForAttempt(parameters, state.startOverCount),
   });
 }
 
@@ -42,7 +42,7 @@ export function onEmbedderAnswer(state: DestinationState, outcome: Outcome<void>
   if (!state.isDiscardRequested) return state.emit(effect);
   onIncomingPrepared(
     state,
-    failed(state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason)),
+    failed(state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText)),
   );
 }
 
@@ -51,22 +51,22 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   const { terms: parameters } = state;
   // When continuing an interrupted migration, the partly received VM still exists on this host, so
   // a failure must also discard it.
-  const hasReceivedPages = state.isReattaching && state.keepsPages;
+  const hasReceivedPages = state.isReattaching && state.keepsPagesOnInterruption;
   if (!outcome.ok && hasReceivedPages) {
-    return state.isDiscardRequested ? discardNow(state) : fail(state, outcome.error);
+    return state.isDiscardRequested ? discardNow(state) : failBeforeCommit(state, outcome.error);
   }
   if (!outcome.ok) {
     if (!state.isDiscardRequested) {
       state.send({ type: 'prepareReply', outcome: withHostNamesInError(state, outcome) });
     }
-    return finish(state, { type: 'refused', error: state.failure ?? outcome.error });
+    return finishMigration(state, { type: 'refused', error: state.failure ?? outcome.error });
   }
   const { endpoint, keepsPages = false } = outcome.value;
-  state.keepsPages =
+  state.keepsPagesOnInterruption =
     parameters !== null &&
     (keepsPages ? survivesAgentRestart(parameters) : isReattachable(parameters));
   state.hasSentStarted = false;
-  if (endpoint['isStarting'] === true) state.reference = null;
+  if (endpoint['isStarting'] === true) state.guestReference = null;
   else recordIncomingMigration(state, outcome.value.reference);
   if (state.isDiscardRequested) return discardNow(state);
   state.isReattaching = false;
@@ -75,19 +75,28 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   // The link broke while we were preparing, so do not reply now. The source will repeat its request
   // after it reconnects, and must get only one reply.
   if (state.isLinkInterrupted) return;
-  const keyed = parameters?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
-  const { attempt } = state;
-  const reply = succeeded(attempt === 0 ? endpoint : { ...endpoint, attempt });
+  const digestKeyFields =
+    parameters?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
+  const { startOverCount } = state;
+  const reply = succeeded(
+    startOverCount === 0 ? endpoint : { ...endpoint, attempt: startOverCount },
+  );
   const holdFields = parameters?.isHeld && ({ canRecheck: true } as const);
-  const runs = { takesDigestRuns: true, takesDiskRuns: true } as const;
-  state.send({ type: 'prepareReply', outcome: reply, ...runs, ...keyed, ...holdFields });
+  const digestRunFields = { takesDigestRuns: true, takesDiskRuns: true } as const;
+  state.send({
+    type: 'prepareReply',
+    outcome: reply,
+    ...digestRunFields,
+    ...digestKeyFields,
+    ...holdFields,
+  });
 }
 
 /** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */
-export function onStartProgress(state: DestinationState, slow?: SlowProcess): void {
+export function onStartProgress(state: DestinationState, slowProcess?: SlowProcess): void {
   if (state.isDiscardRequested) {
-    if (slow && state.pendingOperation === 'prepareIncoming')
-      state.emit({ type: 'abandonStart', slow });
+    if (slowProcess && state.pendingOperation === 'prepareIncoming')
+      state.emit({ type: 'abandonStart', slowProcess });
   } else if (state.isUndecided) state.send({ type: 'starting' });
 }
 
@@ -113,7 +122,7 @@ export function onProcessReplaced(
 }
 
 /** In any other phase the migration is failing or starting over, which the source hears anyway. */
-export function recheck(state: DestinationState, serial: number): void {
+export function recheckAdmission(state: DestinationState, serial: number): void {
   if (state.phase === 'receiving') state.emit({ type: 'recheck', serial });
 }
 
@@ -136,7 +145,7 @@ function withHostNamesInError<T>(
 }
 
 /** Handles `copied`: the source has sent all pages and the device state. */
-export function load(state: DestinationState): void {
+export function beginLoadingVm(state: DestinationState): void {
   if (state.phase !== 'receiving') return;
   state.enter('loading', 'all memory received, loading the VM');
   state.pendingOperation = 'load';
@@ -151,7 +160,7 @@ export function onLoadDone(state: DestinationState, outcome: Outcome<void>): voi
   // The migration was aborted during the load, and the VM is already being discarded.
   if (state.isDiscardRequested) return;
   if (state.phase !== 'loading') return;
-  if (!outcome.ok) return fail(state, outcome.error);
+  if (!outcome.ok) return failBeforeCommit(state, outcome.error);
   state.send({ type: 'loaded' });
   if (state.isSourceFrozen) return storeArrivalRecord(state);
   state.enter('loaded', 'ready to run, waiting for the source to freeze the VM');

@@ -14,7 +14,7 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isRefusal } from '../../vmm/machine.ts';
 import { protocolViolation } from '../errors.ts';
 import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';
-import { beginDiscard, fail } from './discard.ts';
+import { beginDiscard, failBeforeCommit } from './discard.ts';
 import { canSwitchToPostcopy, resumeInPostcopy } from './postcopy.ts';
 import { afterGuestRecordStored, reportRunning } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -30,8 +30,12 @@ const TAKEOVER_RETRIES_MAX = 10;
  * Continues a migration whose VM had fully arrived when the agent died. Proposes the commit if the
  * VM's process survived, and otherwise the abort.
  */
-export function restore(state: DestinationState, record: ArrivalRecord, isAlive: boolean): void {
-  state.reference = record.reference;
+export function restoreArrivedVm(
+  state: DestinationState,
+  record: ArrivalRecord,
+  isAlive: boolean,
+): void {
+  state.guestReference = record.reference;
   state.hasArrivalRecord = true;
   state.staysPaused = record.isHeld ?? false;
   if (isAlive) return proposeCommit(state);
@@ -41,7 +45,7 @@ export function restore(state: DestinationState, record: ArrivalRecord, isAlive:
     `${what}; it exited on ${state.options.self} before the VM could resume there`,
     { hint: 'Check the log of the agent on the destination, then migrate again.' },
   );
-  state.isGone = true;
+  state.isVmProcessGone = true;
   proposeAbort(state, what);
 }
 
@@ -53,7 +57,7 @@ export function onSourceFrozen(
   state.staysPaused = staysPaused;
   if (state.phase === 'loading' && epoch === state.epoch && !postcopy) {
     state.isSourceFrozen = true;
-    state.reason = 'the source VM is frozen, loading the device state';
+    state.progressText = 'the source VM is frozen, loading the device state';
     return;
   }
   const isReady = postcopy ? canSwitchToPostcopy(state) : state.phase === 'loaded';
@@ -63,11 +67,11 @@ export function onSourceFrozen(
     // Always report the error to the source. It has frozen the VM and may resume it only after an
     // abort is in the replicated log; this report makes it propose that abort.
     if (!state.isUndecided) return state.send({ type: 'migrationFailed', error });
-    return fail(state, error);
+    return failBeforeCommit(state, error);
   }
   state.isPostcopy = postcopy;
   // In post-copy the VM writes to memory while pages arrive, so memory cannot be verified.
-  if (postcopy) state.isCompared = true;
+  if (postcopy) state.isComparisonOver = true;
   storeArrivalRecord(state);
 }
 
@@ -78,9 +82,9 @@ export function onSourceFrozen(
 export function storeArrivalRecord(state: DestinationState): void {
   state.enter('arriving', 'the source VM is frozen, recording the switchover on disk');
   const { migrationId, from } = state.options;
-  const { epoch, guestName, isPostcopy: postcopy, staysPaused, reference } = state;
-  if (reference === null)
-    return fail(
+  const { epoch, guestName, isPostcopy: postcopy, staysPaused, guestReference } = state;
+  if (guestReference === null)
+    return failBeforeCommit(
       state,
       protocolViolation(`${from} announced the switchover of "${guestName}" before sending the VM`),
     );
@@ -89,12 +93,12 @@ export function storeArrivalRecord(state: DestinationState): void {
     guestName,
     from,
     epoch,
-    reference,
+    reference: guestReference,
     postcopy,
     ...(staysPaused ? { isHeld: true } : {}),
   };
   const record = { kind: 'arrival', value } as const;
-  state.emit({ type: 'persist', token: 'arrival', key: arrivalKey(state), record });
+  state.emit({ type: 'persist', token: 'arrival', key: arrivalRecordKey(state), record });
 }
 
 export function onArrivalRecordStored(state: DestinationState, outcome: Outcome<void>): void {
@@ -119,12 +123,13 @@ function proposeAbort(state: DestinationState, reason: string): void {
 }
 
 function propose(state: DestinationState, command: OwnershipCommand): void {
-  state.command = command;
+  state.lastProposedCommand = command;
   state.emit({ type: 'propose', token: command.type, command, timeoutMs: null });
 }
 
-export function proposeAgain(state: DestinationState): void {
-  if (state.phase === 'committing' && state.command !== null) propose(state, state.command);
+export function retryProposal(state: DestinationState): void {
+  if (state.phase === 'committing' && state.lastProposedCommand !== null)
+    propose(state, state.lastProposedCommand);
 }
 
 /**
@@ -141,23 +146,25 @@ export function onCommandApplied(state: DestinationState, outcome: Outcome<Owner
     return state.emit({ type: 'setTimer', id: 'propose', atUs });
   }
   const { vm } = outcome.value;
-  if (isOwnedThroughThisMigration(state, vm) || isClaimed(state, vm)) return resume(state, vm);
-  const owner = vm === null ? 'nobody owns it' : `${vm.owner} owns it (epoch ${vm.epoch})`;
-  const what = `the cluster did not hand "${state.guestName}" over to the destination: ${owner}`;
+  if (isOwnedThroughThisMigration(state, vm) || isClaimedForThisHost(state, vm))
+    return resumeCommittedVm(state, vm);
+  const ownerText = vm === null ? 'nobody owns it' : `${vm.owner} owns it (epoch ${vm.epoch})`;
+  const what = `the cluster did not hand "${state.guestName}" over to the destination: ${ownerText}`;
   state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what, {
     hint: 'The migration was abandoned. The owner is the one host allowed to run the VM; the epoch counts changes of owner. See who owns the VM with: dwcp status',
   });
   beginDiscard(state, what);
 }
 
-function resume(state: DestinationState, vm: VmOwnership | null): void {
+function resumeCommittedVm(state: DestinationState, vm: VmOwnership | null): void {
   state.epoch = vm?.epoch ?? state.epoch;
   state.logDecision('commit', 'this host owns the VM');
   state.emit({ type: 'cancelTimer', id: 'propose' });
   const nextStepText = state.staysPaused ? 'stays paused, as it was on the source' : 'runs here';
   state.enter('resuming', `committed: the VM ${nextStepText}`);
   if (state.isPostcopy) return resumeInPostcopy(state);
-  if (!state.isGone) return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
+  if (!state.isVmProcessGone)
+    return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
   const what = `"${state.guestName}" does not run: the migration made ${state.options.self} its owner, but its process is gone there`;
   onResumeDone(state, {
     ok: false,
@@ -170,7 +177,7 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
 export function onResumeDone(state: DestinationState, outcome: Outcome<GuestReference>): void {
   if (state.phase !== 'resuming') return;
   if (!outcome.ok && hasNeverRun(state, outcome.error))
-    return discardUnresumed(state, outcome.error);
+    return discardAfterFailedResume(state, outcome.error);
   if (!outcome.ok && scheduleTakeoverRetry(state)) return;
   state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
@@ -193,7 +200,7 @@ export function onResumeDone(state: DestinationState, outcome: Outcome<GuestRefe
 
 /** In post-copy the VM may start at any moment, so only QEMU's refusal proves that it has not. */
 function hasNeverRun({ options, isPostcopy }: DestinationState, error: DwcpError): boolean {
-  return options.begin.type !== 'arrived' && (!isPostcopy || isRefusal(error));
+  return options.startCause.type !== 'arrived' && (!isPostcopy || isRefusal(error));
 }
 
 /**
@@ -202,8 +209,9 @@ function hasNeverRun({ options, isPostcopy }: DestinationState, error: DwcpError
  * that stays paused, since no try lets it run.
  */
 function scheduleTakeoverRetry(state: DestinationState): boolean {
-  const { staysPaused, isGone, isPostcopy, takeoverRetries } = state;
-  if (!staysPaused || isGone || isPostcopy || takeoverRetries >= TAKEOVER_RETRIES_MAX) return false;
+  const { staysPaused, isVmProcessGone, isPostcopy, takeoverRetries } = state;
+  if (!staysPaused || isVmProcessGone || isPostcopy || takeoverRetries >= TAKEOVER_RETRIES_MAX)
+    return false;
   state.takeoverRetries += 1;
   state.emit({ type: 'setTimer', id: 'takeover', atUs: state.nowUs + TAKEOVER_RETRY_US });
   return true;
@@ -218,10 +226,10 @@ export function retryTakeover(state: DestinationState): void {
  * takes that report as proof that the VM never runs here, which a surviving process would break: a
  * restarted agent would resume it.
  */
-function discardUnresumed(state: DestinationState, error: DwcpError): void {
+function discardAfterFailedResume(state: DestinationState, error: DwcpError): void {
   state.failure = error;
   state.resumeFailed = true;
-  state.awaitsMemory = false;
+  state.awaitsPostcopyPages = false;
   beginDiscard(state, error.message);
 }
 
@@ -229,7 +237,7 @@ function discardUnresumed(state: DestinationState, error: DwcpError): void {
  * Tells the source whether the VM resumed here. A source asks after a disconnect or a restart,
  * because it must know before it destroys its own paused copy of the VM.
  */
-export function answerQuery(state: DestinationState): void {
+export function reportResumeOutcome(state: DestinationState): void {
   if (state.phase !== 'committed') return;
   if (!state.resumeFailed) return reportRunning(state);
   reportResumeFailed(
@@ -250,7 +258,7 @@ export function answerQuery(state: DestinationState): void {
  * previous agent may have resumed the VM and died before recording that.
  */
 function reportResumeFailed(state: DestinationState, cause: DwcpError): void {
-  const mayHaveRun = state.options.begin.type === 'arrived';
+  const mayHaveRun = state.options.startCause.type === 'arrived';
   const error = mayHaveRun ? new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', cause.message) : cause;
   state.send({ type: 'migrationFailed', error });
 }
@@ -260,7 +268,7 @@ export function onGuestRecordStored(state: DestinationState, outcome: Outcome<vo
   afterGuestRecordStored(state, outcome);
 }
 
-function arrivalKey(state: DestinationState): string {
+function arrivalRecordKey(state: DestinationState): string {
   return recordKey('arrival', state.options.migrationId);
 }
 
@@ -278,7 +286,7 @@ function migrationIdentityOf(state: DestinationState): {
  * Whether an operator made this host the owner with `dwcp vm claim` before the commit. If so, the
  * VM may run here.
  */
-function isClaimed(state: DestinationState, vm: VmOwnership | null): boolean {
+function isClaimedForThisHost(state: DestinationState, vm: VmOwnership | null): boolean {
   return vm?.owner === state.options.self && vm.by.type === 'claimed' && vm.epoch >= state.epoch;
 }
 

@@ -4,41 +4,46 @@
 
 import type { Digests } from '../../../ports/memory.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { checkRead, forEachDifference, takePages, totalPageCount } from '../digest-runs.ts';
+import {
+  checkDigestsComplete,
+  forEachDifference,
+  takePages,
+  totalPageCount,
+} from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
-import { memoryPagesOf } from '../page-space.ts';
+import { memoryPageCountOf } from '../page-space.ts';
 import { DIGEST_PIECE_PAGES } from '../types.ts';
-import { fail } from './discard.ts';
-import { awaitComparison, onComparisonEnded } from './settlement.ts';
+import { failBeforeCommit } from './discard.ts';
+import { onComparisonEnded, restartComparisonTimeout } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 import type { DigestBlock } from './types.ts';
 
-const FIRST_DIFFERENT_MAX = 16;
+const REPORTED_DIFFERENT_PAGES_MAX = 16;
 
 export function onDigestBlock(state: DestinationState, block: DigestBlock): void {
   if (state.phase !== 'loaded' && state.phase !== 'committed') return;
   const pages = totalPageCount(block.digests);
-  const fits =
+  const isValidBlock =
     Number.isInteger(pages) &&
     pages > 0 &&
     (pages <= DIGEST_PIECE_PAGES || isDiskBlock(state, block)) &&
-    block.firstPage === state.nextBlockPage &&
+    block.firstPage === state.nextExpectedDigestPage &&
     block.firstPage + pages <= state.pageCount;
-  if (!fits) {
+  if (!isValidBlock) {
     const what = `${state.options.from} sent an invalid message: a list of memory checksums out of order`;
     return onDigestError(state, protocolViolation(what));
   }
-  state.nextBlockPage += pages;
-  state.blocks.push(block);
+  state.nextExpectedDigestPage += pages;
+  state.pendingDigestBlocks.push(block);
   compareNextBlock(state);
 }
 
 function isDiskBlock({ terms: parameters }: DestinationState, { firstPage }: DigestBlock): boolean {
-  return parameters !== null && firstPage >= memoryPagesOf(parameters);
+  return parameters !== null && firstPage >= memoryPageCountOf(parameters);
 }
 
 function compareNextBlock(state: DestinationState): void {
-  const block = state.blocks[0];
+  const block = state.pendingDigestBlocks[0];
   if (state.isComparing || block === undefined) return;
   state.isComparing = true;
   state.emit({
@@ -48,42 +53,62 @@ function compareNextBlock(state: DestinationState): void {
   });
 }
 
-export function compare(state: DestinationState, firstPage: number, read: Outcome<Digests>): void {
+export function onLocalDigestsRead(
+  state: DestinationState,
+  firstPage: number,
+  readOutcome: Outcome<Digests>,
+): void {
   state.isComparing = false;
-  const block = state.blocks.shift();
+  const block = state.pendingDigestBlocks.shift();
   if (block === undefined || block.firstPage !== firstPage) return;
-  const outcome = checkRead(read, totalPageCount(block.digests), isDiskBlock(state, block));
+  const outcome = checkDigestsComplete(
+    readOutcome,
+    totalPageCount(block.digests),
+    isDiskBlock(state, block),
+  );
   if (!outcome.ok) return onDigestError(state, outcome.error);
   const isKeyed = state.terms?.digestKey !== undefined;
-  const { firstDifferent } = state;
-  const rest = [...block.digests];
+  const { firstDifferentPages } = state;
+  const uncomparedRuns = [...block.digests];
   const pagesRead = totalPageCount(outcome.value);
-  forEachDifference(takePages(rest, pagesRead), outcome.value, (index, pageCount, sourceDigest) => {
-    if (isKeyed && isBalloonedPageDigest(sourceDigest)) return;
-    state.differentPages += pageCount;
-    for (let at = 0; at < pageCount && firstDifferent.length < FIRST_DIFFERENT_MAX; at += 1)
-      firstDifferent.push(firstPage + index + at);
-  });
+  forEachDifference(
+    takePages(uncomparedRuns, pagesRead),
+    outcome.value,
+    (index, pageCount, sourceDigest) => {
+      if (isKeyed && isBalloonedPageDigest(sourceDigest)) return;
+      state.differentPages += pageCount;
+      for (
+        let at = 0;
+        at < pageCount && firstDifferentPages.length < REPORTED_DIFFERENT_PAGES_MAX;
+        at += 1
+      )
+        firstDifferentPages.push(firstPage + index + at);
+    },
+  );
   state.comparedPages += pagesRead;
   // The image has more data than the source's, and so was read only in part.
-  if (rest.length > 0) {
-    state.blocks.unshift({ ...block, firstPage: firstPage + pagesRead, digests: rest });
+  if (uncomparedRuns.length > 0) {
+    state.pendingDigestBlocks.unshift({
+      ...block,
+      firstPage: firstPage + pagesRead,
+      digests: uncomparedRuns,
+    });
     return compareNextBlock(state);
   }
   state.send({
     type: 'verifyResult',
     comparedPages: state.comparedPages,
     differentPages: state.differentPages,
-    firstDifferent: [...state.firstDifferent],
+    firstDifferent: [...state.firstDifferentPages],
   });
   if (state.comparedPages === state.pageCount) return onComparisonEnded(state);
-  if (state.phase === 'committed') awaitComparison(state);
+  if (state.phase === 'committed') restartComparisonTimeout(state);
   compareNextBlock(state);
 }
 
 function onDigestError(state: DestinationState, error: DwcpError): void {
-  state.blocks = [];
-  if (state.phase === 'loaded') return fail(state, error);
+  state.pendingDigestBlocks = [];
+  if (state.phase === 'loaded') return failBeforeCommit(state, error);
   state.send({ type: 'migrationFailed', error });
   onComparisonEnded(state);
 }

@@ -5,11 +5,11 @@
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isReattachable, type MigrationParameters } from '../types.ts';
 import { onTransferLost } from './loss.ts';
-import { deleteArrivalRecord, finish } from './settlement.ts';
+import { deleteArrivalRecord, finishMigration } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
 /** Aborts a migration that has not begun to commit, and tells the source why. */
-export function fail(state: DestinationState, error: DwcpError): void {
+export function failBeforeCommit(state: DestinationState, error: DwcpError): void {
   if (!state.isUndecided) return;
   state.failure = error;
   state.send({ type: 'migrationFailed', error });
@@ -26,15 +26,15 @@ export function onIncomingFailed(state: DestinationState, error: DwcpError): voi
   // replaced.
   if (
     state.pendingOperation === 'clearing' ||
-    (state.pendingOperation === 'prepareIncoming' && state.keepsPages)
+    (state.pendingOperation === 'prepareIncoming' && state.keepsPagesOnInterruption)
   )
     return;
   // A transfer that failed because its link broke is not fatal: the source may reattach or restart
   // it. QEMU may report the lost stream first, under another error code.
-  const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  const isKept = state.terms !== null && isReattachable(state.terms);
-  if (state.isLinkInterrupted && (isNamed || !isKept)) return onTransferLost(state);
-  fail(state, error);
+  const isUnreachableError = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
+  const canReattach = state.terms !== null && isReattachable(state.terms);
+  if (state.isLinkInterrupted && (isUnreachableError || !canReattach)) return onTransferLost(state);
+  failBeforeCommit(state, error);
 }
 
 export function onSourceAborted(state: DestinationState, code: string, reason: string): void {
@@ -50,21 +50,24 @@ export function onSourceAborted(state: DestinationState, code: string, reason: s
  * destination proposes the commit.
  */
 export function beginDiscard(state: DestinationState, reason: string): void {
-  if (state.terms?.isHeld && state.isUndecided) abortInLog(state, state.terms);
+  if (state.terms?.isHeld && state.isUndecided) proposeAbortOfHeldMigration(state, state.terms);
   state.isDiscardRequested = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   state.logDecision('discarding', reason);
   state.enter('discarding', reason);
   if (state.effectAwaitingEmbedder !== null) state.emit({ type: 'abandonProgram' });
-  if (state.isGone) return afterDiscard(state, { ok: true, value: undefined });
+  if (state.isVmProcessGone) return onDiscardDone(state, { ok: true, value: undefined });
   // Do not wait for the VM to finish loading: it may be waiting for bytes that the source, having
   // aborted, never sends.
-  const isFree = state.pendingOperation === null || state.pendingOperation === 'load';
-  if (!state.isDiscarding && isFree) discardNow(state);
+  const canDiscardNow = state.pendingOperation === null || state.pendingOperation === 'load';
+  if (!state.isDiscarding && canDiscardNow) discardNow(state);
 }
 
 /** The source may be dead, and a failover avoids a host that the log lists as a destination. */
-function abortInLog(state: DestinationState, parameters: MigrationParameters): void {
+function proposeAbortOfHeldMigration(
+  state: DestinationState,
+  parameters: MigrationParameters,
+): void {
   const { guestName: vm, epoch, migrationId } = parameters;
   const migrationFields = { vm, epoch: epoch - 1, migrationId, host: state.options.self };
   const reason = 'its destination discarded the held copy';
@@ -77,13 +80,13 @@ function abortInLog(state: DestinationState, parameters: MigrationParameters): v
  */
 export function discardNow(state: DestinationState): void {
   state.isDiscarding = true;
-  state.enter('discarding', state.reason);
+  state.enter('discarding', state.progressText);
   state.emit({ type: 'discard' });
 }
 
-export function afterDiscard(state: DestinationState, outcome: Outcome<void>): void {
+export function onDiscardDone(state: DestinationState, outcome: Outcome<void>): void {
   if (!outcome.ok) state.logDecision('discard failed', outcome.error.message);
-  const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);
+  const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
   state.failure = error;
   if (state.resumeFailed) {
     // Report the failed resume to the source. If the VM's process could not be destroyed, it might
@@ -94,5 +97,5 @@ export function afterDiscard(state: DestinationState, outcome: Outcome<void>): v
     state.send({ type: 'migrationFailed', error: reportedError });
   }
   if (state.hasArrivalRecord) return deleteArrivalRecord(state);
-  finish(state, { type: 'refused', error });
+  finishMigration(state, { type: 'refused', error });
 }

@@ -7,7 +7,7 @@
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isReattachable } from '../types.ts';
-import { beginDiscard, fail } from './discard.ts';
+import { beginDiscard, failBeforeCommit } from './discard.ts';
 import { canReuseReceivedMemory, onTransferLost } from './loss.ts';
 import type { DestinationState } from './state.ts';
 
@@ -15,7 +15,7 @@ import type { DestinationState } from './state.ts';
  * How much longer than the source the destination waits for a broken link to recover. It gives the
  * source's abort time to arrive through the replicated log.
  */
-const EXTRA_GRACE_US = 10_000_000;
+const EXTRA_RECONNECT_GRACE_US = 10_000_000;
 /**
  * How long to wait for a message after a reconnect. A restarted source first checks in the
  * replicated log that its migration is still valid.
@@ -26,18 +26,19 @@ export function onLinkDown(state: DestinationState, error: DwcpError, isRefusal:
   if (!state.isUndecided) return;
   state.failure = error;
   // No page has arrived yet, so nothing is worth keeping.
-  const isEarly = state.phase === 'preparing' && !state.isReattaching;
-  if (isEarly || isRefusal || state.resumeGraceMs === 0) return beginDiscard(state, error.message);
+  const hasNoPagesYet = state.phase === 'preparing' && !state.isReattaching;
+  if (hasNoPagesYet || isRefusal || state.resumeGraceMs === 0)
+    return beginDiscard(state, error.message);
   state.logDecision('interrupted', error.message);
-  waitForSource(state);
+  awaitSourceReconnect(state);
 }
 
-export function waitForSource(state: DestinationState): void {
+export function awaitSourceReconnect(state: DestinationState): void {
   state.isLinkInterrupted = true;
-  setGraceTimer(state, state.resumeGraceMs * 1000 + EXTRA_GRACE_US);
+  setGraceTimer(state, state.resumeGraceMs * 1000 + EXTRA_RECONNECT_GRACE_US);
 }
 
-export function linkUp(state: DestinationState, peerRestarted: boolean): void {
+export function onLinkRestored(state: DestinationState, peerRestarted: boolean): void {
   if (!state.isLinkInterrupted || !state.isUndecided) return;
   if (peerRestarted) onTransferLost(state);
   // The link is back, but the source may have aborted the migration meanwhile. Keep a timeout
@@ -58,13 +59,13 @@ export function onGraceExpired(state: DestinationState): void {
  * Handles the source's `reattach` message after a broken link: continues the migration, and repeats
  * our last message, which the source may have missed.
  */
-export function reattach(state: DestinationState): void {
+export function onReattachRequest(state: DestinationState): void {
   // Fail if the source wants to continue a transfer whose received data this host has lost.
-  const awaitsSuccessor =
+  const needsReplacementProcess =
     canReuseReceivedMemory(state) && state.terms !== null && !isReattachable(state.terms);
-  if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsReattach) {
+  if ((state.phase === 'preparing' || needsReplacementProcess) && state.needsReattach) {
     const what = `the data received for "${state.guestName}" was lost while the link was down`;
-    return fail(
+    return failBeforeCommit(
       state,
       new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, { hint: 'Start the migration again.' }),
     );
@@ -77,7 +78,7 @@ export function reattach(state: DestinationState): void {
   if (state.phase === 'receiving' && state.hasSentStarted) return state.send({ type: 'started' });
   if (state.phase === 'loaded') return state.send({ type: 'loaded' });
   if (state.isUndecided || state.phase !== 'discarding') return;
-  const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);
+  const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
   state.send({ type: 'migrationFailed', error });
 }
 
@@ -88,12 +89,12 @@ export function reattach(state: DestinationState): void {
  */
 export function onOwnershipApplied(state: DestinationState, vm: VmOwnership | null): void {
   const isPrepared = vm?.migration?.migrationId === state.options.migrationId;
-  if (isPrepared) state.isPrepared = true;
+  if (isPrepared) state.hasSeenPrepareEntry = true;
   // The `prepare` entry of a held migration may be compacted away before a restarted host sees it.
-  const isOvertaken = state.terms?.isHeld === true && vm !== null && vm.epoch >= state.epoch;
-  if (isPrepared || !(state.isPrepared || isOvertaken) || !state.isUndecided) return;
-  // `fail` also notifies the source, whose copy of the replicated log may lag behind ours.
-  fail(
+  const hasNewerEpoch = state.terms?.isHeld === true && vm !== null && vm.epoch >= state.epoch;
+  if (isPrepared || !(state.hasSeenPrepareEntry || hasNewerEpoch) || !state.isUndecided) return;
+  // `failBeforeCommit` also notifies the source, whose copy of the replicated log may lag behind ours.
+  failBeforeCommit(
     state,
     new DwcpError(
       'ERR_DWCP_CANCELLED',

@@ -8,14 +8,17 @@ import type { DestinationState } from './state.ts';
 
 export function onTransferLost(state: DestinationState): void {
   state.needsReattach = true;
-  const isKept =
+  const canKeepReceivedPages =
     (state.terms !== null && isReattachable(state.terms)) || canReuseReceivedMemory(state);
-  if (!isKept) discardForRestart(state);
+  if (!canKeepReceivedPages) discardForRestart(state);
 }
 
 /** Whether a replacement process can reuse the received memory: no device state is loaded yet. */
-export function canReuseReceivedMemory({ keepsPages, phase }: DestinationState): boolean {
-  return keepsPages && phase === 'receiving';
+export function canReuseReceivedMemory({
+  keepsPagesOnInterruption,
+  phase,
+}: DestinationState): boolean {
+  return keepsPagesOnInterruption && phase === 'receiving';
 }
 
 /**
@@ -26,7 +29,7 @@ export function discardForRestart(state: DestinationState): void {
   // Nothing to do if the VM is already being destroyed, or is still being prepared and so has not
   // received any of the stream.
   if (state.pendingOperation === 'clearing' || state.pendingOperation === 'prepareIncoming') return;
-  state.keepsPages = false;
+  state.keepsPagesOnInterruption = false;
   state.isReattaching = true;
   state.forgetComparison();
   state.enter('preparing', 'the stream was lost, waiting for the source to restart the transfer');

@@ -20,15 +20,15 @@ export function canSwitchToPostcopy({ phase, terms: parameters }: DestinationSta
  * the commit that makes it the owner.
  */
 export function resumeInPostcopy(state: DestinationState): void {
-  state.awaitsMemory = true;
+  state.awaitsPostcopyPages = true;
   state.emit({ type: 'resume' });
   state.pendingOperation = 'load';
   state.emit({ type: 'load' });
 }
 
 export function onPostcopyMemoryDone(state: DestinationState, outcome: Outcome<void>): void {
-  if (!state.awaitsMemory) return;
-  state.awaitsMemory = false;
+  if (!state.awaitsPostcopyPages) return;
+  state.awaitsPostcopyPages = false;
   if (outcome.ok) {
     state.logDecision('postcopy', 'all memory has arrived');
     if (state.phase === 'committed') reportRunning(state);

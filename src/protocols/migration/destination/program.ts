@@ -3,11 +3,14 @@
  * reopened here. The source still runs the VM then, and sends nothing until it has the reply.
  */
 import type { DestinationState } from './state.ts';
-import type { OpenIncoming } from './types.ts';
+import type { OpenIncomingEffect } from './types.ts';
 
-export function openIncoming(state: DestinationState, effect: OpenIncoming): void {
+export function openIncomingAfterEmbedder(
+  state: DestinationState,
+  effect: OpenIncomingEffect,
+): void {
   state.pendingOperation = 'prepareIncoming';
-  if (state.hasAskedEmbedder || state.options.needsPreparation?.() !== true)
+  if (state.hasAskedEmbedder || state.options.needsEmbedderPreparation?.() !== true)
     return state.emit(effect);
   state.hasAskedEmbedder = true;
   state.effectAwaitingEmbedder = effect;

@@ -8,29 +8,29 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { protocolViolation } from '../errors.ts';
-import { memoryPagesOf, parametersForAttempt } from '../page-space.ts';
+import { memoryPageCountOf, parametersForAttempt } from '../page-space.ts';
 import {
+  HASH_REQUESTS_IN_FLIGHT_MAX,
   type IncomingRecord,
   isReattachable,
   type MigrationMessage,
   type MigrationParameters,
-  RECEIVED_BLOCK_PAGES,
-  RECEIVED_REQUESTS_MAX,
+  PAGES_PER_HASH_REQUEST,
   recordKey,
 } from '../types.ts';
-import { fail } from './discard.ts';
-import { reattach, waitForSource } from './interruption.ts';
-import { openIncoming } from './program.ts';
+import { failBeforeCommit } from './discard.ts';
+import { awaitSourceReconnect, onReattachRequest } from './interruption.ts';
+import { openIncomingAfterEmbedder } from './program.ts';
 import type { DestinationState } from './state.ts';
 
 /** Continues with a partly received VM that was left by the previous agent process. */
 export function restorePartialVm(state: DestinationState, { reference }: IncomingRecord): void {
-  state.reference = reference;
+  state.guestReference = reference;
   state.hasIncomingRecord = true;
-  state.keepsPages = true;
+  state.keepsPagesOnInterruption = true;
   state.needsReattach = true;
   state.enter('receiving', 'this agent restarted, waiting for the source');
-  waitForSource(state);
+  awaitSourceReconnect(state);
 }
 
 /**
@@ -39,9 +39,15 @@ export function restorePartialVm(state: DestinationState, { reference }: Incomin
  */
 export function recordIncomingMigration(state: DestinationState, reference: GuestReference): void {
   const { terms: parameters } = state;
-  const isRecorded = state.hasIncomingRecord && state.reference?.pid === reference.pid;
-  state.reference = reference;
-  if (parameters === null || !state.keepsPages || state.isDiscardRequested || isRecorded) return;
+  const isRecorded = state.hasIncomingRecord && state.guestReference?.pid === reference.pid;
+  state.guestReference = reference;
+  if (
+    parameters === null ||
+    !state.keepsPagesOnInterruption ||
+    state.isDiscardRequested ||
+    isRecorded
+  )
+    return;
   state.hasIncomingRecord = true;
   const { from, migrationId } = state.options;
   const record = { kind: 'incoming', value: { from, terms: parameters, reference } } as const;
@@ -52,13 +58,13 @@ export function recordIncomingMigration(state: DestinationState, reference: Gues
 /** The source asks to continue after a restart of either agent. */
 export function reattachAfterRestart(state: DestinationState): void {
   const { terms: parameters } = state;
-  const isAnswering = state.isReattaching && state.pendingOperation === 'prepareIncoming';
+  const isAlreadyReattaching = state.isReattaching && state.pendingOperation === 'prepareIncoming';
   const isReceivingOrLoaded =
-    state.phase === 'receiving' || state.phase === 'loaded' || isAnswering;
-  if (state.phase === 'discarding') return reattach(state);
+    state.phase === 'receiving' || state.phase === 'loaded' || isAlreadyReattaching;
+  if (state.phase === 'discarding') return onReattachRequest(state);
   if (!isReceivingOrLoaded || parameters === null || !isReattachable(parameters)) {
     const what = `the transfer of "${state.guestName}" cannot continue after the agent restart: the destination cannot resume this migration from where it stopped (its phase: ${state.phase})`;
-    return fail(
+    return failBeforeCommit(
       state,
       new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Start the migration again.' }),
     );
@@ -67,17 +73,17 @@ export function reattachAfterRestart(state: DestinationState): void {
   state.failure = null;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   // If an earlier request to continue is still being handled, its reply serves for this one too.
-  if (!isAnswering) resumeIncoming(state, parameters);
+  if (!isAlreadyReattaching) resumeIncoming(state, parameters);
 }
 
 export function resumeIncoming(state: DestinationState, parameters: MigrationParameters): void {
-  state.receivedInFlight = 0;
+  state.pendingHashRequests = 0;
   state.forgetComparison();
   state.enter('preparing', 'checking which pages were already received');
   state.isReattaching = true;
-  openIncoming(state, {
+  openIncomingAfterEmbedder(state, {
     type: 'resumeIncoming',
-    terms: parametersForAttempt(parameters, state.attempt),
+    terms: parametersForAttempt(parameters, state.startOverCount),
   });
 }
 
@@ -87,20 +93,20 @@ export function hashReceivedPages(
 ): void {
   const { firstPage, pageCount, key } = request;
   if (state.phase !== 'receiving' || state.needsReattach) return;
-  const fits =
+  const isValidRequest =
     pageCount > 0 &&
-    pageCount <= RECEIVED_BLOCK_PAGES &&
+    pageCount <= PAGES_PER_HASH_REQUEST &&
     state.terms !== null &&
-    firstPage + pageCount <= memoryPagesOf(state.terms) &&
+    firstPage + pageCount <= memoryPageCountOf(state.terms) &&
     key.length === PAGE_HASH_KEY_BYTES &&
     // Allow twice the source's limit on pending requests, because requests from before a broken
     // link may still be in progress.
-    state.receivedInFlight < 2 * RECEIVED_REQUESTS_MAX;
-  if (!fits) {
+    state.pendingHashRequests < 2 * HASH_REQUESTS_IN_FLIGHT_MAX;
+  if (!isValidRequest) {
     const what = `sent an invalid request for the hashes of ${pageCount} pages, starting at page ${firstPage}`;
-    return fail(state, protocolViolation(`${state.options.from} ${what}`));
+    return failBeforeCommit(state, protocolViolation(`${state.options.from} ${what}`));
   }
-  state.receivedInFlight += 1;
+  state.pendingHashRequests += 1;
   state.emit({ type: 'hashReceived', firstPage, pageCount, key });
 }
 
@@ -109,8 +115,8 @@ export function onReceivedPagesHashed(
   firstPage: number,
   outcome: Outcome<Uint8Array>,
 ): void {
-  state.receivedInFlight = Math.max(0, state.receivedInFlight - 1);
+  state.pendingHashRequests = Math.max(0, state.pendingHashRequests - 1);
   if (state.phase !== 'receiving') return;
-  if (!outcome.ok) return fail(state, outcome.error);
+  if (!outcome.ok) return failBeforeCommit(state, outcome.error);
   state.send({ type: 'heldPages', firstPage, hashes: outcome.value });
 }

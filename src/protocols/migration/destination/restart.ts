@@ -4,16 +4,16 @@
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { isReattachable } from '../types.ts';
-import { prepare } from './arrival.ts';
-import { afterDiscard, fail } from './discard.ts';
-import { reattach } from './interruption.ts';
+import { prepareIncomingVm } from './arrival.ts';
+import { failBeforeCommit, onDiscardDone } from './discard.ts';
+import { onReattachRequest } from './interruption.ts';
 import { canReuseReceivedMemory, discardForRestart } from './loss.ts';
 import { resumeIncoming } from './reattach.ts';
 import type { DestinationState } from './state.ts';
 
 /** Handles a repeated `prepareRequest` for a migration that is already in progress here. */
-export function restartArrival(state: DestinationState): void {
-  if (state.phase === 'discarding') return reattach(state);
+export function onRepeatedPrepareRequest(state: DestinationState): void {
+  if (state.phase === 'discarding') return onReattachRequest(state);
   const { terms: parameters } = state;
   if (!state.isUndecided || parameters === null || isReattachable(parameters)) return;
   state.isLinkInterrupted = false;
@@ -25,22 +25,22 @@ export function restartArrival(state: DestinationState): void {
   state.isRestartRequested = true;
   // The destination QEMU may have loaded part of the previous stream, so it is replaced.
   if (state.phase !== 'preparing') discardForRestart(state);
-  discardPreviousAttempt(state);
+  beginNextAttemptIfReady(state);
 }
 
 /** Called when the previous attempt's destination QEMU has been removed. */
 export function onPreviousAttemptRemoved(state: DestinationState, outcome: Outcome<void>): void {
   state.pendingOperation = null;
-  if (state.isDiscardRequested) return afterDiscard(state, outcome);
-  if (!outcome.ok) return fail(state, outcome.error);
-  discardPreviousAttempt(state);
+  if (state.isDiscardRequested) return onDiscardDone(state, outcome);
+  if (!outcome.ok) return failBeforeCommit(state, outcome.error);
+  beginNextAttemptIfReady(state);
 }
 
-function discardPreviousAttempt(state: DestinationState): void {
+function beginNextAttemptIfReady(state: DestinationState): void {
   if (!state.isRestartRequested || state.pendingOperation !== null || state.terms === null) return;
   state.isRestartRequested = false;
   // A source without a digest key is of an older release, which knows one transfer id only. It
   // starts over only after the link has closed, so nothing of its first copy is left.
-  if (state.terms.digestKey !== undefined) state.attempt += 1;
-  prepare(state, state.terms);
+  if (state.terms.digestKey !== undefined) state.startOverCount += 1;
+  prepareIncomingVm(state, state.terms);
 }

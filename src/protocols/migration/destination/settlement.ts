@@ -11,7 +11,7 @@ import type { DestinationResult } from './types.ts';
  * How long the destination waits for the source's next block of page digests, which verify the
  * migrated data, before it ends the migration session.
  */
-const COMPARE_TIMEOUT_US = 180_000_000;
+const DIGEST_BLOCK_TIMEOUT_US = 180_000_000;
 
 /**
  * Called after the attempt to store the VM's permanent record. The temporary arrival record also
@@ -19,9 +19,9 @@ const COMPARE_TIMEOUT_US = 180_000_000;
  * VM's process is gone.
  */
 export function afterGuestRecordStored(state: DestinationState, outcome: Outcome<unknown>): void {
-  if (!state.isCompared) awaitComparison(state);
-  if (outcome.ok || state.isGone) return deleteArrivalRecord(state);
-  state.isRecordSettled = true;
+  if (!state.isComparisonOver) restartComparisonTimeout(state);
+  if (outcome.ok || state.isVmProcessGone) return deleteArrivalRecord(state);
+  state.isRecordCleanupDone = true;
   finishWhenCompared(state);
 }
 
@@ -29,8 +29,8 @@ export function afterGuestRecordStored(state: DestinationState, outcome: Outcome
  * Restarts the timeout for the source's next block of verification digests. The timeout is per
  * block, because verifying a large disk takes long.
  */
-export function awaitComparison(state: DestinationState): void {
-  const atUs = state.nowUs + COMPARE_TIMEOUT_US;
+export function restartComparisonTimeout(state: DestinationState): void {
+  const atUs = state.nowUs + DIGEST_BLOCK_TIMEOUT_US;
   state.emit({ type: 'setTimer', id: 'compare', atUs });
 }
 
@@ -45,8 +45,8 @@ export function deleteArrivalRecord(state: DestinationState): void {
  */
 export function onArrivalRecordDeleted(state: DestinationState, outcome: Outcome<void>): void {
   if (!outcome.ok) state.logDecision('record kept', outcome.error.message);
-  if (state.phase === 'discarding') return finish(state, resultOf(state));
-  state.isRecordSettled = true;
+  if (state.phase === 'discarding') return finishMigration(state, resultOf(state));
+  state.isRecordCleanupDone = true;
   finishWhenCompared(state);
 }
 
@@ -54,7 +54,7 @@ export function onArrivalRecordDeleted(state: DestinationState, outcome: Outcome
  * Called when the comparison of the VM's memory with the source's has completed or was abandoned.
  */
 export function onComparisonEnded(state: DestinationState): void {
-  state.isCompared = true;
+  state.isComparisonOver = true;
   finishWhenCompared(state);
 }
 
@@ -64,18 +64,19 @@ export function onComparisonEnded(state: DestinationState): void {
  * them arrive, so the source must ask again once this session has ended.
  */
 export function reportRunning(state: DestinationState): void {
-  const { begin } = state.options;
-  const isUnseen = begin.type === 'arrived' && begin.record.postcopy === true;
-  const isWhole = !isUnseen && !state.awaitsMemory && state.failure === null;
+  const { startCause } = state.options;
+  const isRestartedPostcopy = startCause.type === 'arrived' && startCause.record.postcopy === true;
+  const isWhole = !isRestartedPostcopy && !state.awaitsPostcopyPages && state.failure === null;
   state.send({ type: 'resumed', isWhole });
 }
 
 export function finishWhenCompared(state: DestinationState): void {
-  if (state.phase !== 'committed' || !state.isRecordSettled || state.awaitsMemory) return;
-  if (state.isCompared || state.resumeFailed) finish(state, resultOf(state));
+  if (state.phase !== 'committed' || !state.isRecordCleanupDone || state.awaitsPostcopyPages)
+    return;
+  if (state.isComparisonOver || state.resumeFailed) finishMigration(state, resultOf(state));
 }
 
-export function finish(state: DestinationState, result: DestinationResult): void {
+export function finishMigration(state: DestinationState, result: DestinationResult): void {
   state.emit({ type: 'cancelTimer', id: 'compare' });
   state.emit({ type: 'cancelTimer', id: 'propose' });
   if (state.hasIncomingRecord) {
@@ -88,7 +89,7 @@ export function finish(state: DestinationState, result: DestinationResult): void
 
 function resultOf(state: DestinationState): DestinationResult {
   if (state.phase !== 'committed' || state.resumeFailed) {
-    const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);
+    const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
     return { type: 'refused', error };
   }
   const { comparedPages, differentPages } = state;

@@ -5,15 +5,15 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import { isComparedAfterwards, pageCountOf } from '../page-space.ts';
+import { isVerifiedAfterResume, pageCountOf } from '../page-space.ts';
 import type { MigrationMessage, MigrationParameters } from '../types.ts';
 import type {
-  DestinationBeginning,
   DestinationEffect,
   DestinationOptions,
   DestinationPhase,
+  DestinationStartCause,
   DigestBlock,
-  OpenIncoming,
+  OpenIncomingEffect,
 } from './types.ts';
 
 const PHASES_BEFORE_FREEZE: ReadonlySet<DestinationPhase> = new Set([
@@ -27,12 +27,12 @@ const PHASES_BEFORE_FREEZE: ReadonlySet<DestinationPhase> = new Set([
  * The migration's parameters as the source sent them. Null after an agent restart if the VM had
  * already fully arrived and only awaits its commit.
  */
-export function initialParameters(begin: DestinationBeginning): MigrationParameters | null {
+export function initialParameters(begin: DestinationStartCause): MigrationParameters | null {
   if (begin.type === 'arrived') return null;
   return begin.type === 'asked' ? begin.terms : begin.record.terms;
 }
 
-export function vmNameAndEpoch(begin: DestinationBeginning): {
+export function vmNameAndEpoch(begin: DestinationStartCause): {
   readonly guestName: string;
   readonly epoch: number;
 } {
@@ -50,10 +50,10 @@ export class DestinationState {
    */
   epoch: number;
   phase: DestinationPhase = 'idle';
-  reason = 'not started';
+  progressText = 'not started';
   nowUs = 0;
   failure: DwcpError | null = null;
-  reference: GuestReference | null = null;
+  guestReference: GuestReference | null = null;
   /**
    * The hypervisor operation in progress. `clearing` destroys a partly received VM whose transfer
    * was interrupted.
@@ -61,19 +61,19 @@ export class DestinationState {
   pendingOperation: 'prepareIncoming' | 'load' | 'clearing' | null = null;
   hasAskedEmbedder = false;
   /** The hypervisor operation that begins once the embedder's program has accepted the VM. */
-  effectAwaitingEmbedder: OpenIncoming | null = null;
+  effectAwaitingEmbedder: OpenIncomingEffect | null = null;
 
   // Recovery from a broken link
   readonly resumeGraceMs: number;
   isLinkInterrupted = false;
   /** This host has seen the migration's `prepare` entry in the replicated log. */
-  isPrepared = false;
+  hasSeenPrepareEntry = false;
 
   // Recovery from an agent restart
   readonly terms: MigrationParameters | null;
   hasIncomingRecord = false;
   /** The pages received so far are kept if the transfer is interrupted, so that it can continue. */
-  keepsPages = false;
+  keepsPagesOnInterruption = false;
   /**
    * The page transfer was lost. Nothing more arrives until the source asks to continue (`regain`)
    * or to start over (`prepareRequest`).
@@ -88,8 +88,8 @@ export class DestinationState {
    */
   isRestartRequested = false;
   /** How often the copy has started over. The source learns it from `prepareReply`. */
-  attempt = 0;
-  receivedInFlight = 0;
+  startOverCount = 0;
+  pendingHashRequests = 0;
 
   // Committing the change of owner in the replicated log
   /** The VM was paused at the source and stays paused here. */
@@ -99,7 +99,7 @@ export class DestinationState {
    */
   isSourceFrozen = false;
   /** The last command that this host proposed to the replicated log, kept for a retry. */
-  command: OwnershipCommand | null = null;
+  lastProposedCommand: OwnershipCommand | null = null;
   /**
    * The record that lets a restarted agent finish the commit may be on disk, and must be deleted at
    * the end.
@@ -108,47 +108,47 @@ export class DestinationState {
   /**
    * The agent restarted after the VM had arrived, and found that the VM's process no longer exists.
    */
-  isGone = false;
+  isVmProcessGone = false;
   /** The migration is committed, so this host owns the VM, but resuming the VM failed. */
   resumeFailed = false;
   takeoverRetries = 0;
-  isRecordSettled = false;
+  isRecordCleanupDone = false;
 
   // Post-copy
   isPostcopy = false;
   /** This host owns the VM, but part of its memory has yet to arrive. */
-  awaitsMemory = false;
+  awaitsPostcopyPages = false;
 
   // Aborting
   isDiscardRequested = false;
   isDiscarding = false;
 
   // Verifying the received data against the source's page digests
-  blocks: DigestBlock[] = [];
+  pendingDigestBlocks: DigestBlock[] = [];
   isComparing = false;
   /**
    * The comparison of the received pages with the source's digests is finished, was abandoned, or
    * is not needed.
    */
-  isCompared: boolean;
-  nextBlockPage = 0;
+  isComparisonOver: boolean;
+  nextExpectedDigestPage = 0;
   comparedPages = 0;
   differentPages = 0;
-  firstDifferent: number[] = [];
+  firstDifferentPages: number[] = [];
 
   #effects: DestinationEffect[] = [];
 
   constructor(options: DestinationOptions) {
     this.options = options;
-    const { begin } = options;
-    const parameters = initialParameters(begin);
-    const { guestName, epoch } = vmNameAndEpoch(begin);
+    const { startCause } = options;
+    const parameters = initialParameters(startCause);
+    const { guestName, epoch } = vmNameAndEpoch(startCause);
     this.terms = parameters;
     this.guestName = guestName;
     this.epoch = epoch;
     this.pageCount = parameters === null ? 0 : pageCountOf(parameters);
     this.resumeGraceMs = parameters?.resumeGraceMs ?? 0;
-    this.isCompared = parameters === null || !isComparedAfterwards(parameters);
+    this.isComparisonOver = parameters === null || !isVerifiedAfterResume(parameters);
   }
 
   /**
@@ -164,12 +164,12 @@ export class DestinationState {
    * starts over.
    */
   forgetComparison(): void {
-    this.blocks = [];
+    this.pendingDigestBlocks = [];
     this.isComparing = false;
-    this.nextBlockPage = 0;
+    this.nextExpectedDigestPage = 0;
     this.comparedPages = 0;
     this.differentPages = 0;
-    this.firstDifferent = [];
+    this.firstDifferentPages = [];
   }
 
   begin(nowUs: number): void {
@@ -197,6 +197,6 @@ export class DestinationState {
 
   enter(phase: DestinationPhase, reason: string): void {
     this.phase = phase;
-    this.reason = reason;
+    this.progressText = reason;
   }
 }

@@ -50,8 +50,8 @@ export type DestinationInput =
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
-  /** Without `slow`, it is the embedder's program that takes long. */
-  | { readonly type: 'incomingProgress'; readonly slow?: SlowProcess }
+  /** Without `slowProcess`, it is the embedder's program that takes long. */
+  | { readonly type: 'incomingProgress'; readonly slowProcess?: SlowProcess }
   | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
   | { readonly type: 'incomingFailed'; readonly error: DwcpError }
   | {
@@ -61,14 +61,14 @@ export type DestinationInput =
     }
   | { readonly type: 'cancel' };
 
-export type OpenIncoming =
+export type OpenIncomingEffect =
   | { readonly type: 'prepareIncoming'; readonly terms: MigrationParameters }
   /** Continues a partly received VM over the current link. Answered with `prepared`. */
   | { readonly type: 'resumeIncoming'; readonly terms: MigrationParameters };
 
 export type DestinationEffect =
   | CommonEffect
-  | OpenIncoming
+  | OpenIncomingEffect
   /** Runs the embedder's `prepare` handlers. Answered with `programAnswered`. */
   | { readonly type: 'askProgram' }
   /** Makes the pending `askProgram` fail. */
@@ -88,7 +88,7 @@ export type DestinationEffect =
   | { readonly type: 'arrivePaused' }
   | { readonly type: 'discard' }
   /** Makes the pending `prepareIncoming` fail soon, if the process allows it. */
-  | { readonly type: 'abandonStart'; readonly slow: SlowProcess }
+  | { readonly type: 'abandonStart'; readonly slowProcess: SlowProcess }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'finished'; readonly result: DestinationResult };
 
@@ -100,12 +100,12 @@ export interface DestinationOptions {
   readonly migrationId: string;
   readonly self: string;
   readonly from: string;
-  readonly begin: DestinationBeginning;
+  readonly startCause: DestinationStartCause;
   /** Whether the embedder's program has to prepare for a VM. */
-  readonly needsPreparation?: () => boolean;
+  readonly needsEmbedderPreparation?: () => boolean;
 }
 
-export type DestinationBeginning =
+export type DestinationStartCause =
   | { readonly type: 'asked'; readonly terms: MigrationParameters }
   /**
    * An earlier agent process died after the source had frozen the VM, but before the migration

@@ -9,18 +9,18 @@ import { recordKey } from '../types.ts';
 import { abortCommand } from './log.ts';
 import type { SourceState } from './state.ts';
 
-export function cancel(state: SourceState, reason?: DwcpError): void {
+export function cancelMigration(state: SourceState, reason?: DwcpError): void {
   const what = `the migration of "${state.options.terms.guestName}" was cancelled`;
-  fail(state, reason ?? new DwcpError('ERR_DWCP_CANCELLED', what));
+  abortUnlessIrreversible(state, reason ?? new DwcpError('ERR_DWCP_CANCELLED', what));
 }
 
 /**
  * Aborts the migration. Does nothing once the destination has been told that the VM is frozen,
  * because the destination may then commit.
  */
-export function fail(state: SourceState, error: DwcpError): void {
+export function abortUnlessIrreversible(state: SourceState, error: DwcpError): void {
   if (state.isPastNoReturn) return;
-  abort(state, error, true);
+  beginAbort(state, error, true);
 }
 
 /**
@@ -29,7 +29,8 @@ export function fail(state: SourceState, error: DwcpError): void {
  * destination reports replaces the protocol error.
  */
 export function onPeerAborted(state: SourceState, error: DwcpError): void {
-  if (state.pendingAbort?.code !== 'ERR_DWCP_PROTOCOL') return fail(state, error);
+  if (state.pendingAbort?.code !== 'ERR_DWCP_PROTOCOL')
+    return abortUnlessIrreversible(state, error);
   state.failure = withVmLocationHint(error, state.options.terms.guestName);
 }
 
@@ -38,17 +39,17 @@ export function onPeerAborted(state: SourceState, error: DwcpError): void {
  * told that the VM is frozen. If an operation that could still pause the VM is running, the VM is
  * resumed after it ends.
  */
-export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): void {
+export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPeer: boolean): void {
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
   if (state.pendingAbort !== null) return;
   state.pendingAbort = error;
   state.failure = withVmLocationHint(error, state.options.terms.guestName);
   for (const id of ['propose', 'prepare', 'loaded', 'verify', 'grace']) state.cancelTimer(id);
-  if (state.isProposed) state.emit({ type: 'insist', command: abortCommand(state, error) });
-  if (tellPeer && state.phase !== 'idle' && state.phase !== 'proposing') {
+  if (state.isPrepareProposed) state.emit({ type: 'insist', command: abortCommand(state, error) });
+  if (shouldNotifyPeer && state.phase !== 'idle' && state.phase !== 'proposing') {
     state.send({ type: 'abort', errorCode: error.code, reason: error.message });
   }
-  const mustWait =
+  const hasOperationInFlight =
     state.pendingOperation === 'openOutgoing' ||
     state.pendingOperation === 'fence' ||
     state.pendingOperation === 'digests' ||
@@ -56,14 +57,14 @@ export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): 
     state.pendingOperation === 'persistFence';
   state.logDecision('giving up', error.message);
   state.enter('aborting', error.message);
-  if (!mustWait) abortNow(state);
+  if (!hasOperationInFlight) abortAndResumeVm(state);
 }
 
 /** Adds the VM's location to the hint, because an operator asks that first. */
 function withVmLocationHint(error: DwcpError, guestName: string): DwcpError {
-  const where = `"${guestName}" keeps running at the source.`;
+  const locationHint = `"${guestName}" keeps running at the source.`;
   return new DwcpError(error.code, error.message, {
-    hint: error.hint === null ? where : `${where} ${error.hint}`,
+    hint: error.hint === null ? locationHint : `${locationHint} ${error.hint}`,
     cause: error,
     ...(error.errno === null ? {} : { errno: error.errno }),
   });
@@ -73,9 +74,9 @@ function withVmLocationHint(error: DwcpError, guestName: string): DwcpError {
  * Closes the outgoing migration and lets the VM run again. The caller must ensure that no operation
  * that could still pause the VM is running.
  */
-export function abortNow(state: SourceState): void {
-  state.enter('aborting', state.reason);
-  if (!state.isOpen) return deleteFreezeRecord(state);
+export function abortAndResumeVm(state: SourceState): void {
+  state.enter('aborting', state.progressText);
+  if (!state.isOutgoingOpen) return deleteMigrationRecords(state);
   state.pendingOperation = 'abortGuest';
   state.emit({ type: 'abortGuest' });
 }
@@ -83,7 +84,7 @@ export function abortNow(state: SourceState): void {
 /**
  * Deletes the migration's stored records, so that a restarted agent does not try to continue it.
  */
-export function deleteFreezeRecord(state: SourceState): void {
+export function deleteMigrationRecords(state: SourceState): void {
   const { migrationId } = state.options.terms;
   if (state.hasOutgoingRecord) {
     const key = recordKey('outgoing', migrationId);

@@ -14,16 +14,17 @@ import type { SourceState } from './state.ts';
  * disk can be newer than its memory.
  */
 export function needsOperatorChoice({
-  history,
+  vmHistory,
   options,
-  mayResume,
+  mayResumeFrozenCopy,
   hasNeverRunAtDestination,
-  isCopyGone,
+  isFrozenProcessGone,
 }: SourceState): boolean {
-  if (history === null || mayResume || hasNeverRunAtDestination || isCopyGone) return false;
-  const hasResumedHere = history.ranEpoch > options.terms.epoch;
+  if (vmHistory === null || mayResumeFrozenCopy || hasNeverRunAtDestination || isFrozenProcessGone)
+    return false;
+  const hasResumedHere = vmHistory.ranEpoch > options.terms.epoch;
   const hasDisks =
-    history.unreportedOn !== null || history.images.some(({ drive }) => drive !== null);
+    vmHistory.unreportedOn !== null || vmHistory.images.some(({ drive }) => drive !== null);
   return hasDisks && !hasResumedHere;
 }
 
@@ -32,13 +33,13 @@ export function needsOperatorChoice({
  * resume, or died first. Not in post-copy, where the VM runs before all of its memory has arrived.
  */
 export function provesNeverRan(state: SourceState, { code }: DwcpError): boolean {
-  const isOfProcess = code === 'ERR_DWCP_QMP' || code === 'ERR_DWCP_GUEST_FAILED';
-  return isOfProcess && state.isPastNoReturn && !state.isPostcopy;
+  const isProcessError = code === 'ERR_DWCP_QMP' || code === 'ERR_DWCP_GUEST_FAILED';
+  return isProcessError && state.isPastNoReturn && !state.isPostcopy;
 }
 
 export function awaitOperatorChoice(state: SourceState): void {
   const error = undecidedCopyError(state.options.terms.guestName);
-  state.isAwaitingChoice = true;
+  state.isAwaitingOperatorChoice = true;
   state.isCommitted = false;
   state.failure = error;
   state.cancelTimer('outcome');
@@ -46,9 +47,9 @@ export function awaitOperatorChoice(state: SourceState): void {
 }
 
 export function undecidedCopyError(vm: string): DwcpError {
-  const claim = `dwcp vm claim ${shellQuote(vm)} --host-is-fenced`;
+  const claimCommand = `dwcp vm claim ${shellQuote(vm)} --host-is-fenced`;
   const what = `the process of "${vm}" that a migration left on this host stays paused: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
-    hint: `To boot it from its disks: ${claim} --discard-copy, then start it. Only if the VM never ran at the destination: ${claim} --resume-copy`,
+    hint: `To boot it from its disks: ${claimCommand} --discard-copy, then start it. Only if the VM never ran at the destination: ${claimCommand} --resume-copy`,
   });
 }

@@ -13,13 +13,13 @@ export const QUERY_RETRY_US = 1_000_000;
  * Waits for the destination to confirm that the VM runs there. The source keeps its stopped VM
  * process until then.
  */
-export function awaitRunning(state: SourceState): void {
+export function awaitRunConfirmation(state: SourceState): void {
   const { to } = state.options;
   state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
   state.confirmDeadlineUs = state.nowUs + OUTCOME_TIMEOUT_US;
   state.setTimer('outcome', QUERY_RETRY_US);
   if (!state.linkIsUp) return enterUnconfirmed(state, `${to} is not connected`);
-  if (state.options.isRestored) queryDestination(state);
+  if (state.options.isRestoredFrozen) askWhetherVmResumed(state);
 }
 
 export function enterUnconfirmed(state: SourceState, why: string): void {
@@ -37,6 +37,6 @@ export function enterUnconfirmed(state: SourceState, why: string): void {
  * Asks the destination whether the VM runs there. Called repeatedly, because the query or its
  * answer may be lost, and an unreachable destination may come back.
  */
-export function queryDestination(state: SourceState): void {
+export function askWhetherVmResumed(state: SourceState): void {
   state.send({ type: 'resumedQuery', ...(state.isPostcopy && { postcopy: true }) });
 }

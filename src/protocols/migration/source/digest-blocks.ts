@@ -2,8 +2,8 @@
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import {
   compactRun,
-  isRepeat,
-  listDigests,
+  expandDigests,
+  isRepeatedDigestRun,
   perPageRun,
   takePages,
   takeRun,
@@ -14,7 +14,7 @@ import { DIGEST_BLOCK_PAGES, DIGEST_BLOCKS_IN_FLIGHT_MAX, DIGEST_PIECE_PAGES } f
 import type { SourceState } from './state.ts';
 
 /** What a run adds to a message besides its digests, at most, counted in digests. */
-const RUN_COST = 2;
+const RUN_OVERHEAD_IN_DIGESTS = 2;
 
 /**
  * The page count of the piece at `firstPage`, which never spans the end of the memory or a disk. The
@@ -25,44 +25,44 @@ export function piecePageCountAt(
   { regions, sendsDiskRuns }: SourceState,
   firstPage: number,
 ): number {
-  const region = regionIndexAt(regions, firstPage);
-  const remainingPages = (regions[region]?.endPage ?? 0) - firstPage;
-  if (region > 0)
+  const regionIndex = regionIndexAt(regions, firstPage);
+  const remainingPages = (regions[regionIndex]?.endPage ?? 0) - firstPage;
+  if (regionIndex > 0)
     return sendsDiskRuns ? remainingPages : Math.min(DIGEST_BLOCK_PAGES, remainingPages);
   return Math.min(Math.max(DIGEST_BLOCK_PAGES, firstPage), DIGEST_PIECE_PAGES, remainingPages);
 }
 
-export function sendBlocks(state: SourceState): void {
-  const { unsentPieces, unansweredBlockEnds, regions } = state;
+export function sendDigestBlocks(state: SourceState): void {
+  const { unsentDigestPieces, unansweredBlockEnds, regions } = state;
   while (
-    unsentPieces[0] !== undefined &&
+    unsentDigestPieces[0] !== undefined &&
     unansweredBlockEnds.length < DIGEST_BLOCKS_IN_FLIGHT_MAX
   ) {
-    const [piece, firstPage] = [unsentPieces[0], state.nextBlockPage];
+    const [piece, firstPage] = [unsentDigestPieces[0], state.nextPageToSendDigest];
     const isDisk = regionIndexAt(regions, firstPage) > 0;
-    const hasRuns = isDisk ? state.sendsDiskRuns : state.sendsDigestRuns;
-    const digests = hasRuns ? takeRuns(piece) : takeOneRun(piece, isDisk);
-    if (piece.length === 0) unsentPieces.shift();
-    state.nextBlockPage += totalPageCount(digests);
-    unansweredBlockEnds.push(state.nextBlockPage);
-    const last = state.nextBlockPage >= state.pageCount;
+    const peerAcceptsRuns = isDisk ? state.sendsDiskRuns : state.sendsDigestRuns;
+    const digests = peerAcceptsRuns ? takeBlockOfRuns(piece) : takeLegacyBlock(piece, isDisk);
+    if (piece.length === 0) unsentDigestPieces.shift();
+    state.nextPageToSendDigest += totalPageCount(digests);
+    unansweredBlockEnds.push(state.nextPageToSendDigest);
+    const last = state.nextPageToSendDigest >= state.pageCount;
     state.send({ type: 'digestBlock', firstPage, digests, last });
   }
 }
 
-function takeRuns(piece: DigestRun[]): Digests {
+function takeBlockOfRuns(piece: DigestRun[]): Digests {
   const block: DigestRun[] = [];
   for (let pagesLeft = DIGEST_BLOCK_PAGES; pagesLeft > 0 && piece[0] !== undefined; ) {
-    const run = takeRun(piece, isRepeat(piece[0]) ? piece[0].pageCount : pagesLeft);
+    const run = takeRun(piece, isRepeatedDigestRun(piece[0]) ? piece[0].pageCount : pagesLeft);
     block.push(run);
-    pagesLeft -= run.bytes.length / PAGE_DIGEST_BYTES + RUN_COST;
+    pagesLeft -= run.bytes.length / PAGE_DIGEST_BYTES + RUN_OVERHEAD_IN_DIGESTS;
   }
   return block;
 }
 
 /** For an older destination. Every release that can migrate disks takes a repeat for them. */
-function takeOneRun(piece: DigestRun[], mayRepeat: boolean): Digests {
+function takeLegacyBlock(piece: DigestRun[], mayRepeat: boolean): Digests {
   const block = takePages(piece, DIGEST_BLOCK_PAGES);
-  if (!mayRepeat) return [perPageRun(listDigests(block))];
-  return block.length === 1 ? block : [compactRun(listDigests(block))];
+  if (!mayRepeat) return [perPageRun(expandDigests(block))];
+  return block.length === 1 ? block : [compactRun(expandDigests(block))];
 }

@@ -5,27 +5,27 @@
  * VM. So the source sends one round, and does nothing that the VM would notice until `started`.
  */
 
-import { PROGRESS_MS_MAX } from '../../../ports/vmm/progress.ts';
+import { SLOW_PROCESS_WAIT_MS_MAX } from '../../../ports/vmm/progress.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import type { WireRate } from '../ladder.ts';
-import { nextRound } from './rounds.ts';
+import type { RoundRateSample } from '../ladder.ts';
+import { startNextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState, timeoutError } from './state.ts';
 
 const WAITING_FOR_START_TEXT = 'waiting for the process of the VM to start at the destination';
 
-export function awaitStart(state: SourceState, round: WireRate): void {
+export function awaitPeerProcessStart(state: SourceState, round: RoundRateSample): void {
   state.ladder.recordRate(round);
-  state.reason = WAITING_FOR_START_TEXT;
+  state.progressText = WAITING_FOR_START_TEXT;
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }
 
 /** Restarts the timeout, but not for ever: the destination may be faulty. */
-export function onPeerProgress(state: SourceState): void {
-  const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
-  if (!isAsking && !state.isPeerStarting) return;
+export function onPeerStartProgress(state: SourceState): void {
+  const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
+  if (!awaitsPrepareReply && !state.isPeerProcessStarting) return;
   state.peerSlowSinceUs ??= state.nowUs;
-  if (state.nowUs - state.peerSlowSinceUs > PROGRESS_MS_MAX * 1000) return;
-  if (state.phase === 'preparing') state.reason = WAITING_FOR_START_TEXT;
+  if (state.nowUs - state.peerSlowSinceUs > SLOW_PROCESS_WAIT_MS_MAX * 1000) return;
+  if (state.phase === 'preparing') state.progressText = WAITING_FOR_START_TEXT;
   state.setTimer('prepare', prepareTimeoutUs(state.options.terms));
 }
 
@@ -40,11 +40,11 @@ export function prepareTimeoutError({
   );
 }
 
-export function onPeerStarted(state: SourceState): void {
-  if (!state.isPeerStarting) return;
-  state.isPeerStarting = false;
+export function onPeerProcessStarted(state: SourceState): void {
+  if (!state.isPeerProcessStarting) return;
+  state.isPeerProcessStarting = false;
   state.peerSlowSinceUs = null;
   if (state.phase !== 'precopy') return;
   state.cancelTimer('prepare');
-  if (state.pendingOperation === null) nextRound(state);
+  if (state.pendingOperation === null) startNextRound(state);
 }

@@ -6,37 +6,37 @@
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { type FreezeRecord, recordKey } from '../types.ts';
-import { abort, abortNow } from './abort.ts';
+import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
-const FLUSH_TIMEOUT_US = 30_000_000;
+const STORAGE_FLUSH_TIMEOUT_US = 30_000_000;
 
 export function freezeForSwitchover(state: SourceState): void {
   state.cancelTimer('verify');
-  if (!state.handover.flushes) return freeze(state);
+  if (!state.storageHandover.flushes) return freezeVmProcess(state);
   state.enter('fencing', 'flushing cached writes to shared storage');
   state.pendingOperation = 'flushStorage';
-  state.setTimer('flush', FLUSH_TIMEOUT_US);
+  state.setTimer('flush', STORAGE_FLUSH_TIMEOUT_US);
   state.emit({ type: 'flushStorage' });
 }
 
 export function onStorageFlushed(state: SourceState, outcome: Outcome<void>): void {
   state.cancelTimer('flush');
-  if (outcome.ok) freeze(state);
-  else abort(state, outcome.error, true);
+  if (outcome.ok) freezeVmProcess(state);
+  else beginAbort(state, outcome.error, true);
 }
 
-function freeze(state: SourceState): void {
+function freezeVmProcess(state: SourceState): void {
   state.enter('fencing', 'freezing the VM for switchover');
   state.pendingOperation = 'fence';
   state.emit({ type: 'fence' });
 }
 
 export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void {
-  if (state.pendingAbort !== null) return abortNow(state);
-  if (!outcome.ok) return abort(state, outcome.error, true);
+  if (state.pendingAbort !== null) return abortAndResumeVm(state);
+  if (!outcome.ok) return beginAbort(state, outcome.error, true);
   // In post-copy QEMU is not frozen, and answers for its locks itself.
-  if (state.handover.releases && !state.isPostcopy)
+  if (state.storageHandover.releases && !state.isPostcopy)
     state.emit({ type: 'storage', step: 'release' });
   storeFreezeRecord(state);
 }
@@ -67,19 +67,19 @@ export function onFreezeRecordStored(state: SourceState, outcome: Outcome<void>)
   state.pendingOperation = null;
   // The migration was cancelled or failed while the freeze of the VM was being recorded on disk.
   // Aborting is safe, because the destination has not yet been told that the VM is frozen.
-  if (state.pendingAbort !== null) return abortNow(state);
-  if (!outcome.ok) return abort(state, outcome.error, true);
+  if (state.pendingAbort !== null) return abortAndResumeVm(state);
+  if (!outcome.ok) return beginAbort(state, outcome.error, true);
   state.isFreezeRecordDurable = true;
   // If the link is down, `onLinkRestored` tells the destination after reconnecting that the VM is
   // frozen.
-  if (state.linkOutage === null) sendFrozen(state);
+  if (state.linkOutage === null) announceVmFrozen(state);
 }
 
 /**
  * Tells the destination that the VM is frozen, which allows it to commit. This is the point of no
  * return: from now on the source may resume the VM only if the replicated log says so.
  */
-export function sendFrozen(state: SourceState): void {
+export function announceVmFrozen(state: SourceState): void {
   state.enter('fenced', 'waiting for the destination to commit the change of owner');
   const { epoch } = state.options.terms;
   const { staysPaused, isPostcopy: postcopy } = state;
@@ -92,6 +92,6 @@ export function sendFrozen(state: SourceState): void {
   state.emit({ type: 'send', after: 'fence', message });
   // Wait for the commit. If the destination is still loading the VM, allow extra time, up to the
   // downtime limit.
-  const loadUs = state.isLoaded ? 0 : state.ladder.maxDowntimeMs * 1000;
-  state.setTimer('outcome', OUTCOME_TIMEOUT_US + loadUs);
+  const loadAllowanceUs = state.hasPeerLoadedVm ? 0 : state.ladder.maxDowntimeMs * 1000;
+  state.setTimer('outcome', OUTCOME_TIMEOUT_US + loadAllowanceUs);
 }

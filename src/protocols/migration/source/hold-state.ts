@@ -27,25 +27,25 @@ export class HoldState {
   /** The predicted downtime of a cutover. Null until the rounds have caught up with the VM. */
   downtimeMs: number | null = null;
   /** The rounds before the current series. Convergence is judged within one series. */
-  roundsBefore = 0;
-  seriesBeganUs = 0;
+  roundsBeforeSeries = 0;
+  roundSeriesBeganUs = 0;
   /** When the current cutover was requested. */
-  requestedUs: number | null = null;
+  cutoverRequestedAtUs: number | null = null;
   /** Why the last cutover did not happen. */
-  problem: DwcpError | null = null;
+  lastCutoverError: DwcpError | null = null;
   /** A scheduled cutover that did not happen is not tried again before this time. */
-  retryAtUs = 0;
+  cutoverRetryAtUs = 0;
   /** The throttle steps that are pending or in force. */
-  throttleSteps = 0;
+  throttleStepCount = 0;
   /** The replicated log is being asked whether the migration is still valid. */
-  isAskingLog = false;
+  isConfirmingInLog = false;
   canPeerRecheck = false;
   /** How often the destination was asked to repeat its check. */
-  rechecks = 0;
+  recheckSerial = 0;
 
   /** A throttle lasts until the migration ends, so a throttled VM is never held again. */
   get isThrottled(): boolean {
-    return this.throttleSteps > 0;
+    return this.throttleStepCount > 0;
   }
 
   /** True while the VM must not be paused. */

@@ -9,19 +9,19 @@
 import { HOLD_INTERVAL_MS } from '../../../ports/migration.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import type { LadderRound } from '../ladder.ts';
-import { fail } from './abort.ts';
+import type { RoundMeasurements } from '../ladder.ts';
+import { abortUnlessIrreversible } from './abort.ts';
 import type { HoldState } from './hold-state.ts';
 import { prepareCommand, prepareRefusedError } from './log.ts';
-import { nextRound } from './rounds.ts';
+import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
-const CONFIRM_TIMEOUT_MS = 5_000;
+const LOG_CONFIRM_TIMEOUT_MS = 5_000;
 const RECHECK_TIMEOUT_US = 15_000_000;
 /** An allowance for what no round measures: pausing the VM, its device state, and the commit. */
-const SWITCHOVER_MS = 20;
-const RETRY_US = 10_000_000;
+const SWITCHOVER_OVERHEAD_MS = 20;
+const CUTOVER_RETRY_US = 10_000_000;
 /** The longest pause after a series that did not converge. */
 const STALLED_PAUSE_US_MAX = 30_000_000;
 
@@ -33,66 +33,73 @@ const COPYING_PHASES: ReadonlySet<SourcePhase> = new Set([
   'reattaching',
 ]);
 
-export function onHeldRoundDone(state: SourceState, hold: HoldState, round: LadderRound): void {
+export function onHeldRoundDone(
+  state: SourceState,
+  hold: HoldState,
+  round: RoundMeasurements,
+): void {
   const { action, reason, predictedDowntimeMs, scanMs } = state.ladder.predict(round);
   const limitMs = state.ladder.maxDowntimeMs;
   // More rounds would not shorten the scan.
-  const fits = predictedDowntimeMs - scanMs <= limitMs;
-  if (!fits && action !== 'stalled') {
-    if (hold.downtimeMs === null) state.reason = reason;
-    return nextRound(state);
+  const fitsDowntimeLimit = predictedDowntimeMs - scanMs <= limitMs;
+  if (!fitsDowntimeLimit && action !== 'stalled') {
+    if (hold.downtimeMs === null) state.progressText = reason;
+    return startNextRound(state);
   }
-  state.reason = fits
+  state.progressText = fitsDowntimeLimit
     ? 'the copy is current'
     : `the VM writes too fast for the downtime limit of ${limitMs} ms`;
-  if (hold.downtimeMs === null) state.logDecision('holding', state.reason);
-  hold.downtimeMs = predictedDowntimeMs + SWITCHOVER_MS;
+  if (hold.downtimeMs === null) state.logDecision('holding', state.progressText);
+  hold.downtimeMs = predictedDowntimeMs + SWITCHOVER_OVERHEAD_MS;
   const intervalUs = (state.options.asked?.holdIntervalMs ?? HOLD_INTERVAL_MS) * 1000;
   // A VM that outruns the link would occupy it all the time, so leave it free for as long again.
-  const seriesUs = fits ? 0 : Math.min(state.nowUs - hold.seriesBeganUs, STALLED_PAUSE_US_MAX);
+  const seriesUs = fitsDowntimeLimit
+    ? 0
+    : Math.min(state.nowUs - hold.roundSeriesBeganUs, STALLED_PAUSE_US_MAX);
   const pauseUs = Math.max(intervalUs, seriesUs);
-  beginSeries(state, hold, state.nowUs + pauseUs);
+  beginRoundSeries(state, hold, state.nowUs + pauseUs);
   state.setTimer('pace', pauseUs);
 }
 
-function beginSeries(state: SourceState, hold: HoldState, atUs: number): void {
-  hold.roundsBefore = state.round;
-  hold.seriesBeganUs = atUs;
+function beginRoundSeries(state: SourceState, hold: HoldState, atUs: number): void {
+  hold.roundsBeforeSeries = state.round;
+  hold.roundSeriesBeganUs = atUs;
   state.ladder.forgetRounds();
 }
 
 /** Ends the pause between two series. */
 export function resumeHeldRounds(state: SourceState): void {
-  if (state.phase === 'precopy' && state.pendingOperation === null) nextRound(state);
+  if (state.phase === 'precopy' && state.pendingOperation === null) startNextRound(state);
 }
 
 /** Called when a transfer opens: after an agent restart the copy is not known to be current. */
-export function forgetPrediction(state: SourceState): void {
+export function resetDowntimePrediction(state: SourceState): void {
   if (state.hold === null) return;
   state.hold.downtimeMs = null;
-  beginSeries(state, state.hold, state.nowUs);
+  beginRoundSeries(state, state.hold, state.nowUs);
 }
 
-export function onWallClock(state: SourceState, wallMs: number): void {
+export function cutOverIfDue(state: SourceState, wallMs: number): void {
   const { hold } = state;
   const { cutoverAt = Number.POSITIVE_INFINITY } = state.options.terms;
   if (hold === null || !hold.phases.is('holding') || state.predictedDowntimeMs === null) return;
-  if (wallMs >= cutoverAt && state.nowUs >= hold.retryAtUs) cutover(state);
+  if (wallMs >= cutoverAt && state.nowUs >= hold.cutoverRetryAtUs) onCutoverRequested(state);
 }
 
 /** Handles a request to cut over. It is answered by the effect `cutoverAnswered`. */
-export function cutover(state: SourceState): void {
+export function onCutoverRequested(state: SourceState): void {
   const { hold } = state;
   const { migrationId } = state.options.terms;
   if (hold === null) return answerCutover(state, failed(notHeldError(migrationId)));
   if (state.pendingAbort !== null) return answerCutover(state, failed(state.pendingAbort));
   if (!hold.isHeld) return answerCutover(state, succeeded(undefined));
   if (!hold.phases.is('holding')) return;
-  hold.problem = null;
-  hold.requestedUs = state.nowUs;
+  hold.lastCutoverError = null;
+  hold.cutoverRequestedAtUs = state.nowUs;
   // The migration's first checks are still to come.
-  const isNew = state.phase === 'idle' || (state.phase === 'proposing' && !state.isReattaching);
-  if (isNew) return beginCutover(state, hold);
+  const isBeforeFirstChecks =
+    state.phase === 'idle' || (state.phase === 'proposing' && !state.isReattaching);
+  if (isBeforeFirstChecks) return beginCutover(state, hold);
   hold.phases.enter('preflight');
   if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   state.emit({ type: 'recheck' });
@@ -108,8 +115,8 @@ export function onLocalRecheckDone(state: SourceState, outcome: Outcome<void>): 
   if (!hold.canPeerRecheck || state.phase !== 'precopy') return confirmCutoverInLog(state, hold);
   if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   hold.phases.enter('admitting');
-  hold.rechecks += 1;
-  state.send({ type: 'recheck', serial: hold.rechecks });
+  hold.recheckSerial += 1;
+  state.send({ type: 'recheck', serial: hold.recheckSerial });
   state.setTimer('recheck', RECHECK_TIMEOUT_US);
 }
 
@@ -119,7 +126,7 @@ export function onPeerRecheckDone(
   outcome: Outcome<void>,
 ): void {
   const { hold } = state;
-  if (!hold?.phases.is('admitting') || serial !== hold.rechecks || state.pendingAbort !== null)
+  if (!hold?.phases.is('admitting') || serial !== hold.recheckSerial || state.pendingAbort !== null)
     return;
   state.cancelTimer('recheck');
   if (outcome.ok) confirmCutoverInLog(state, hold);
@@ -128,20 +135,21 @@ export function onPeerRecheckDone(
 
 /** Stops waiting for the destination's check, if a cutover does. */
 export function abandonRecheck(state: SourceState, cause: DwcpError): void {
-  onPeerRecheckDone(state, state.hold?.rechecks ?? 0, failed(cause));
+  onPeerRecheckDone(state, state.hold?.recheckSerial ?? 0, failed(cause));
 }
 
 function confirmCutoverInLog(state: SourceState, hold: HoldState): void {
   hold.phases.enter('confirming');
   const command = prepareCommand(state);
-  state.emit({ type: 'propose', token: 'cutover', command, timeoutMs: CONFIRM_TIMEOUT_MS });
+  state.emit({ type: 'propose', token: 'cutover', command, timeoutMs: LOG_CONFIRM_TIMEOUT_MS });
 }
 
 export function onCutoverConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   const { hold } = state;
   if (hold === null || state.pendingAbort !== null) return;
   if (!outcome.ok) return refuseCutover(state, hold, outcome.error);
-  if (!outcome.value.ok) return fail(state, prepareRefusedError(state, outcome.value));
+  if (!outcome.value.ok)
+    return abortUnlessIrreversible(state, prepareRefusedError(state, outcome.value));
   if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   beginCutover(state, hold);
 }
@@ -149,35 +157,38 @@ export function onCutoverConfirmed(state: SourceState, outcome: Outcome<Ownershi
 function beginCutover(state: SourceState, hold: HoldState): void {
   hold.phases.enter('cuttingOver');
   state.logDecision('cutover', 'the checks have passed');
-  if (state.phase === 'precopy') state.reason = 'cutting over';
+  if (state.phase === 'precopy') state.progressText = 'cutting over';
   answerCutover(state, succeeded(undefined));
   resumeHeldRounds(state);
 }
 
 function refuseCutover(state: SourceState, hold: HoldState, cause: DwcpError): void {
-  answerCutover(state, failed(stayHeld(state, hold, cause)));
+  answerCutover(state, failed(recordFailedCutover(state, hold, cause)));
 }
 
 /** Gives up a cutover that has not paused the VM yet. False if the migration cannot be held again. */
-export function holdAgain(state: SourceState, cause: DwcpError): boolean {
+export function tryReturnToHold(state: SourceState, cause: DwcpError): boolean {
   const { hold } = state;
   if (hold === null || hold.isHeld || hold.isThrottled || !COPYING_PHASES.has(state.phase))
     return false;
-  stayHeld(state, hold, cause);
-  beginSeries(state, hold, state.nowUs);
+  recordFailedCutover(state, hold, cause);
+  beginRoundSeries(state, hold, state.nowUs);
   return true;
 }
 
-function stayHeld(state: SourceState, hold: HoldState, cause: DwcpError): DwcpError {
+function recordFailedCutover(state: SourceState, hold: HoldState, cause: DwcpError): DwcpError {
   const { guestName, migrationId } = state.options.terms;
-  const where = `"${guestName}" stays at the source, and migration ${migrationId} is still held.`;
-  const hint = cause.hint === null ? where : `${where} ${cause.hint}`;
+  const locationHint = `"${guestName}" stays at the source, and migration ${migrationId} is still held.`;
+  const hint = cause.hint === null ? locationHint : `${locationHint} ${cause.hint}`;
   hold.phases.enter('holding');
-  hold.problem = new DwcpError(cause.code, `no cutover: ${cause.message}`, { hint, cause });
-  hold.requestedUs = null;
-  hold.retryAtUs = state.nowUs + RETRY_US;
-  state.logDecision('holding', hold.problem.message);
-  return hold.problem;
+  hold.lastCutoverError = new DwcpError(cause.code, `no cutover: ${cause.message}`, {
+    hint,
+    cause,
+  });
+  hold.cutoverRequestedAtUs = null;
+  hold.cutoverRetryAtUs = state.nowUs + CUTOVER_RETRY_US;
+  state.logDecision('holding', hold.lastCutoverError.message);
+  return hold.lastCutoverError;
 }
 
 function answerCutover(state: SourceState, outcome: Outcome<void>): void {
@@ -190,15 +201,16 @@ function answerCutover(state: SourceState, outcome: Outcome<void>): void {
  */
 export function onOwnershipAppliedWhileHeld(state: SourceState, vm: VmOwnership | null): void {
   const { hold } = state;
-  if (hold === null || hold.isAskingLog || !COPYING_PHASES.has(state.phase)) return;
+  if (hold === null || hold.isConfirmingInLog || !COPYING_PHASES.has(state.phase)) return;
   if (vm?.migration?.migrationId === state.options.terms.migrationId) return;
-  hold.isAskingLog = true;
+  hold.isConfirmingInLog = true;
   state.emit({ type: 'propose', token: 'held', command: prepareCommand(state), timeoutMs: null });
 }
 
 export function onHoldConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
-  if (state.hold !== null) state.hold.isAskingLog = false;
-  if (outcome.ok && !outcome.value.ok) fail(state, prepareRefusedError(state, outcome.value));
+  if (state.hold !== null) state.hold.isConfirmingInLog = false;
+  if (outcome.ok && !outcome.value.ok)
+    abortUnlessIrreversible(state, prepareRefusedError(state, outcome.value));
 }
 
 export function notHeldError(migrationId: string): DwcpError {

@@ -9,11 +9,11 @@
 import { DwcpError } from '../../../util/errors.ts';
 import { StartOverError } from '../errors.ts';
 import { isReattachable, survivesAgentRestart } from '../types.ts';
-import { fail } from './abort.ts';
-import { sendFrozen } from './freeze.ts';
-import { holdAgain } from './hold.ts';
-import { reattachAfterRestart, repeatHashRequests, startOver } from './reattach.ts';
-import { nextRound } from './rounds.ts';
+import { abortUnlessIrreversible } from './abort.ts';
+import { announceVmFrozen } from './freeze.ts';
+import { tryReturnToHold } from './hold.ts';
+import { reattachAfterRestart, repeatHashRequests, restartCopyFromScratch } from './reattach.ts';
+import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
@@ -35,31 +35,33 @@ const LINK_WAIT_PHASES: ReadonlySet<SourcePhase> = new Set([
  * The phases in which the source has reported that all memory is sent (the `copied` message). A
  * broken link may have lost that message, so it is sent again after a reconnect.
  */
-const COPIED_PHASES: ReadonlySet<SourcePhase> = new Set([
+const PHASES_AFTER_FINAL_COPY: ReadonlySet<SourcePhase> = new Set([
   'awaitLoaded',
   'fencing',
   'fencePersisting',
 ]);
 
 /** The time that a peer with a revoked certificate gets to reconnect with a new certificate. */
-const RENEWAL_MS = 15_000;
+const CERTIFICATE_RENEWAL_GRACE_MS = 15_000;
 
 export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusal = false): void {
-  if (isRefusal || !canWaitForLink(state) || graceMs(state) === 0) return fail(state, error);
+  if (isRefusal || !canWaitForLink(state) || reconnectGraceMs(state) === 0)
+    return abortUnlessIrreversible(state, error);
   // The VM would stay throttled for up to an hour, and then switch over with nobody watching.
-  if (state.hold?.isThrottled && state.stoppedAtUs === null) return fail(state, error);
+  if (state.hold?.isThrottled && state.vmPausedAtUs === null)
+    return abortUnlessIrreversible(state, error);
   // The link is down already: only the reason changes.
   if (state.linkOutage !== null) {
     state.linkOutage = { ...state.linkOutage, error };
     return;
   }
   state.linkOutage = { sinceUs: state.nowUs, error };
-  state.cuts += 1;
-  holdAgain(state, error);
+  state.linkOutageCount += 1;
+  tryReturnToHold(state, error);
   state.isRoundInterrupted = true;
   state.logDecision(
     'interrupted',
-    `${error.message}; waiting for ${formatSeconds(graceMs(state))} s`,
+    `${error.message}; waiting for ${formatSeconds(reconnectGraceMs(state))} s`,
   );
   setGraceTimer(state);
 }
@@ -69,7 +71,7 @@ export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusa
  * waiting then counts as downtime and gets a shorter limit.
  */
 export function setGraceTimer(state: SourceState): void {
-  if (state.linkOutage !== null) state.setTimer('grace', graceMs(state) * 1000);
+  if (state.linkOutage !== null) state.setTimer('grace', reconnectGraceMs(state) * 1000);
 }
 
 export function onGraceExpired(state: SourceState): void {
@@ -77,15 +79,16 @@ export function onGraceExpired(state: SourceState): void {
   if (linkOutage === null || !canWaitForLink(state)) return;
   const { to } = state.options;
   const what = `the link to ${to} was down for ${formatSeconds((state.nowUs - linkOutage.sinceUs) / 1000)} s`;
-  const grace = state.hold === null ? 'migrations.resumeGraceMs' : 'what a held migration waits';
-  const limit = state.stoppedAtUs === null ? grace : 'the downtime limit';
-  const isRenewal = linkOutage.error.code === 'ERR_DWCP_IDENTITY';
-  const code = isRenewal ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PEER_UNREACHABLE';
+  const graceName =
+    state.hold === null ? 'migrations.resumeGraceMs' : 'what a held migration waits';
+  const limitName = state.vmPausedAtUs === null ? graceName : 'the downtime limit';
+  const awaitsNewCertificate = linkOutage.error.code === 'ERR_DWCP_IDENTITY';
+  const code = awaitsNewCertificate ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PEER_UNREACHABLE';
   const error = new DwcpError(code, `${what}: ${linkOutage.error.message}`, {
-    hint: `The outage exceeded ${isRenewal ? 'the time allowed for a new certificate' : limit}. Start the migration again once ${to} is connected.`,
+    hint: `The outage exceeded ${awaitsNewCertificate ? 'the time allowed for a new certificate' : limitName}. Start the migration again once ${to} is connected.`,
     cause: linkOutage.error,
   });
-  fail(state, error);
+  abortUnlessIrreversible(state, error);
 }
 
 /** The link is back. Messages may have been lost, so both sides repeat their last step. */
@@ -99,15 +102,15 @@ export function onLinkRestored(state: SourceState, peerRestarted: boolean): void
   if (peerRestarted || state.isTransferLost) {
     return canSurviveAgentRestart(state)
       ? reattachAfterRestart(state)
-      : fail(state, peerUnreachableError(state.options.to));
+      : abortUnlessIrreversible(state, peerUnreachableError(state.options.to));
   }
   if (state.phase === 'reattaching') return repeatHashRequests(state);
   const downMs = (state.nowUs - linkOutage.sinceUs) / 1000;
   state.logDecision('resumed', `the link was down for ${formatSeconds(downMs)} s`);
   state.send({ type: 'reattach' });
-  if (COPIED_PHASES.has(state.phase)) state.send({ type: 'copied' });
-  if (state.phase === 'fencePersisting' && state.isFreezeRecordDurable) sendFrozen(state);
-  if (state.phase === 'precopy' && state.pendingOperation === null) nextRound(state);
+  if (PHASES_AFTER_FINAL_COPY.has(state.phase)) state.send({ type: 'copied' });
+  if (state.phase === 'fencePersisting' && state.isFreezeRecordDurable) announceVmFrozen(state);
+  if (state.phase === 'precopy' && state.pendingOperation === null) startNextRound(state);
 }
 
 function canWaitForLink({ phase, isReattaching }: SourceState): boolean {
@@ -130,30 +133,32 @@ function canSurviveAgentRestart({ phase, options }: SourceState): boolean {
  */
 export function tryRecoverFromTransferError(state: SourceState, error: DwcpError): boolean {
   if (error instanceof StartOverError && state.pendingAbort === null) {
-    const mayStartOver = state.phase === 'precopy' && state.startOvers < START_OVERS_MAX;
-    if (mayStartOver) startOver(state, error.message);
+    const mayStartOver = state.phase === 'precopy' && state.startOverCount < START_OVERS_MAX;
+    if (mayStartOver) restartCopyFromScratch(state, error.message);
     if (state.phase === 'reattaching') return true;
   }
   if (state.linkOutage === null || !canSurviveAgentRestart(state)) return false;
-  const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  if (!isNamed && isReattachable(state.options.terms)) return false;
+  const isUnreachableError = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
+  if (!isUnreachableError && isReattachable(state.options.terms)) return false;
   state.isTransferLost = true;
   return true;
 }
 
 /** The progress line's text while the link is down; otherwise null. */
-export function interruptionText(state: SourceState, nowUs: number): string | null {
+export function describeLinkOutage(state: SourceState, nowUs: number): string | null {
   if (state.linkOutage === null || !canWaitForLink(state)) return null;
-  const down = formatSeconds((nowUs - state.linkOutage.sinceUs) / 1000);
-  return `link to ${state.options.to} is down for ${down} s of ${formatSeconds(graceMs(state))} s`;
+  const downSecondsText = formatSeconds((nowUs - state.linkOutage.sinceUs) / 1000);
+  return `link to ${state.options.to} is down for ${downSecondsText} s of ${formatSeconds(reconnectGraceMs(state))} s`;
 }
 
-function graceMs(state: SourceState): number {
-  const isRenewal = state.linkOutage?.error.code === 'ERR_DWCP_IDENTITY';
+function reconnectGraceMs(state: SourceState): number {
+  const awaitsNewCertificate = state.linkOutage?.error.code === 'ERR_DWCP_IDENTITY';
   const { resumeGraceMs: allowedMs } = state.options.terms;
-  const resumeGraceMs = isRenewal ? Math.min(allowedMs, RENEWAL_MS) : allowedMs;
+  const resumeGraceMs = awaitsNewCertificate
+    ? Math.min(allowedMs, CERTIFICATE_RENEWAL_GRACE_MS)
+    : allowedMs;
   const { maxDowntimeMs } = state.ladder;
-  return state.stoppedAtUs === null ? resumeGraceMs : Math.min(resumeGraceMs, maxDowntimeMs);
+  return state.vmPausedAtUs === null ? resumeGraceMs : Math.min(resumeGraceMs, maxDowntimeMs);
 }
 
 function formatSeconds(ms: number): string {

@@ -10,8 +10,8 @@ export function prepareCommand(state: SourceState): OwnershipCommand {
   const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
   // Hosts on the older log format cannot decode `copiesDisks`, so set it only if the cluster has
   // upgraded. `state.history` is null until that upgrade.
-  const isMarked = (parameters.disks ?? []).length > 0 && state.history !== null;
-  return isMarked ? { ...prepare, copiesDisks: true } : prepare;
+  const shouldFlagDiskCopy = (parameters.disks ?? []).length > 0 && state.vmHistory !== null;
+  return shouldFlagDiskCopy ? { ...prepare, copiesDisks: true } : prepare;
 }
 
 export function abortCommand(state: SourceState, { message }: DwcpError): OwnershipCommand {
@@ -30,10 +30,10 @@ export function prepareRefusedError(
 ): DwcpError {
   const { guestName } = state.options.terms;
   if (code === 'migrationPrepared') {
-    const other = vm?.migration?.migrationId ?? 'another migration';
+    const otherMigrationId = vm?.migration?.migrationId ?? 'another migration';
     return new DwcpError(
       'ERR_DWCP_GUEST_STATE',
-      `a second migration cannot start while "${guestName}" is in migration ${other}`,
+      `a second migration cannot start while "${guestName}" is in migration ${otherMigrationId}`,
       {
         hint: 'That migration has neither finished nor been aborted. Wait for it or cancel it. See: dwcp status',
       },

@@ -15,23 +15,23 @@
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { isRecovered } from '../../recovery/record.ts';
-import { isComparedAfterwards } from '../page-space.ts';
+import { isEpochFromRecovery } from '../../recovery/record.ts';
+import { isVerifiedAfterResume } from '../page-space.ts';
 import { awaitOperatorChoice, needsOperatorChoice } from './claimed-copy.ts';
 import {
-  awaitRunning,
+  askWhetherVmResumed,
+  awaitRunConfirmation,
   enterUnconfirmed,
   QUERY_RETRY_US,
-  queryDestination,
 } from './confirmation.ts';
 import { abortCommand } from './log.ts';
-import { recordOutdated } from './outdated.ts';
+import { recordFrozenCopyOutdated } from './outdated.ts';
 import {
   completeIfDestinationHasAllPages,
   isDestinationMissingPages,
   keepQueryingDestination,
   onRunningAtDestination,
-  startPostcopy,
+  startPostcopyTransfer,
 } from './postcopy.ts';
 import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
@@ -41,20 +41,20 @@ import { startVerification } from './verification.ts';
  * Continues after an agent restart that found the VM frozen for switchover. The outcome is unknown,
  * so it is looked up in the replicated log.
  */
-export function restore(state: SourceState): void {
+export function restoreFrozenMigration(state: SourceState): void {
   enterOutcomeUnknown(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'this agent restarted'));
 }
 
 /** The VM was resumed here before the agent restarted, so the operator has nothing left to choose. */
-export function onFoundRunning(state: SourceState): void {
-  state.mayResume = true;
-  if (state.isAwaitingChoice) proposeAbortToLearnOwner(state);
+export function onVmFoundRunningHere(state: SourceState): void {
+  state.mayResumeFrozenCopy = true;
+  if (state.isAwaitingOperatorChoice) proposeAbortToLearnOwner(state);
 }
 
 /** The frozen process has exited, so the operator no longer has to resume or discard it. */
 export function onFrozenCopyExited(state: SourceState): void {
-  state.isCopyGone = true;
-  if (state.isAwaitingChoice) proposeAbortToLearnOwner(state);
+  state.isFrozenProcessGone = true;
+  if (state.isAwaitingOperatorChoice) proposeAbortToLearnOwner(state);
 }
 
 /**
@@ -65,7 +65,7 @@ export function onFrozenCopyExited(state: SourceState): void {
 export function enterOutcomeUnknown(state: SourceState, cause: DwcpError): void {
   if (state.phase !== 'fenced' && state.phase !== 'idle') return;
   const { terms: parameters, to } = state.options;
-  state.cause = cause;
+  state.abortCause = cause;
   state.cancelTimer('outcome');
   const message = `"${parameters.guestName}" is paused for the switchover to ${to}, and ${cause.message}`;
   const hint =
@@ -80,17 +80,17 @@ export function enterOutcomeUnknown(state: SourceState, cause: DwcpError): void 
  * the commit came first, the abort changes nothing, and its answer still names the owner.
  */
 export function proposeAbortToLearnOwner(state: SourceState): void {
-  if (state.isQueryingLog || !isAwaitingOutcome(state)) return;
-  state.isQueryingLog = true;
+  if (state.isAbortProposalPending || !isAwaitingOutcome(state)) return;
+  state.isAbortProposalPending = true;
   const cause =
-    state.cause ??
+    state.abortCause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the source needs to know the outcome');
   const command = abortCommand(state, cause);
   state.emit({ type: 'propose', token: 'abort', command, timeoutMs: null });
 }
 
 export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
-  state.isQueryingLog = false;
+  state.isAbortProposalPending = false;
   if (!isAwaitingOutcome(state)) return;
   if (!outcome.ok) {
     state.logDecision('log', outcome.error.message);
@@ -99,28 +99,33 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
   const { vm } = outcome.value;
   if (isOwnedThroughThisMigration(state, vm)) return onCommitted(state);
   if (vm?.owner !== state.options.self) return onOwnershipLost(state, vm);
-  if (isPrepared(state, vm)) return state.setTimer('ask', QUERY_RETRY_US);
+  if (isStillPreparedInLog(state, vm)) return state.setTimer('ask', QUERY_RETRY_US);
   if (isDestinationMissingPages(state)) return onOwnershipLost(state, vm);
   const { epoch } = state.options.terms;
-  if (isRecovered(vm) && !state.peerResumed) {
+  if (isEpochFromRecovery(vm) && !state.hasPeerResumedVm) {
     // The log may have lost the commit, so only the operator can know that this copy is current.
-    const isDecided = state.mayResume || state.isCopyGone || state.history?.ranEpoch === vm.epoch;
-    return isDecided ? onClaimed(state, 'an operator') : awaitOperatorChoice(state);
+    const needsNoOperatorChoice =
+      state.mayResumeFrozenCopy ||
+      state.isFrozenProcessGone ||
+      state.vmHistory?.ranEpoch === vm.epoch;
+    return needsNoOperatorChoice
+      ? onClaimedByOperator(state, 'an operator')
+      : awaitOperatorChoice(state);
   }
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
     // An operator gave the VM back to this host with `dwcp vm claim`. The VM frozen here is still
     // current only if the claim directly followed the commit and the destination never resumed it.
-    if (state.peerResumed || vm.epoch > epoch + 1) return destroyOutdatedCopy(state);
-    return onClaimed(state, vm.by.operator);
+    if (state.hasPeerResumedVm || vm.epoch > epoch + 1) return destroyOutdatedCopy(state);
+    return onClaimedByOperator(state, vm.by.operator);
   }
   onAborted(state);
 }
 
 export function onOwnershipApplied(state: SourceState, vm: VmOwnership | null): void {
   if (!isAwaitingOutcome(state)) return;
-  if (isOwnedThroughThisMigration(state, vm) && !state.options.isRestored)
+  if (isOwnedThroughThisMigration(state, vm) && !state.options.isRestoredFrozen)
     return onCommitted(state);
-  if (!isPrepared(state, vm)) proposeAbortToLearnOwner(state);
+  if (!isStillPreparedInLog(state, vm)) proposeAbortToLearnOwner(state);
 }
 
 /**
@@ -135,21 +140,21 @@ function onCommitted(state: SourceState): void {
   state.failure = null;
   if (state.isPostcopy) {
     state.cancelTimer('outcome');
-    return startPostcopy(state);
+    return startPostcopyTransfer(state);
   }
   state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
-  if (state.peerResumed) return onPeerResumed(state, state.hasPeerReportedAllPages);
-  awaitRunning(state);
+  if (state.hasPeerResumedVm) return onPeerResumed(state, state.hasPeerReportedAllPages);
+  awaitRunConfirmation(state);
 }
 
 /**
  * Handles the destination's message that the VM runs there. A message does not prove ownership, so
  * the source destroys its own frozen VM only once it has also seen the commit in the log.
  */
-export function onPeerResumed(state: SourceState, isWhole: boolean): void {
-  recordPeerResumed(state, isWhole);
-  if (isAwaitingOutcome(state) || state.phase === 'verifying') recordOutdated(state);
-  if (state.isAwaitingChoice) proposeAbortToLearnOwner(state);
+export function onPeerResumed(state: SourceState, hasAllPages: boolean): void {
+  recordPeerResumed(state, hasAllPages);
+  if (isAwaitingOutcome(state) || state.phase === 'verifying') recordFrozenCopyOutdated(state);
+  if (state.isAwaitingOperatorChoice) proposeAbortToLearnOwner(state);
 }
 
 /**
@@ -157,15 +162,15 @@ export function onPeerResumed(state: SourceState, isWhole: boolean): void {
  * the VM ran there, that counts as its `resumed` message, which may have been lost.
  */
 export function onHistoryChanged(state: SourceState, history: VmHistory | null): void {
-  state.history = history;
+  state.vmHistory = history;
   const hasRunAtDestination = history?.ranEpoch === state.options.terms.epoch;
-  if (hasRunAtDestination && isAwaitingOutcome(state) && !state.peerResumed)
+  if (hasRunAtDestination && isAwaitingOutcome(state) && !state.hasPeerResumedVm)
     onPeerResumed(state, false);
 }
 
-function recordPeerResumed(state: SourceState, isWhole: boolean): void {
-  state.peerResumed = true;
-  state.hasPeerReportedAllPages ||= isWhole;
+function recordPeerResumed(state: SourceState, hasAllPages: boolean): void {
+  state.hasPeerResumedVm = true;
+  state.hasPeerReportedAllPages ||= hasAllPages;
   if (state.phase === 'postcopy') completeIfDestinationHasAllPages(state);
   if (state.isPostcopy && isAwaitingPeerResume(state)) {
     state.cancelTimer('outcome');
@@ -176,7 +181,10 @@ function recordPeerResumed(state: SourceState, isWhole: boolean): void {
   state.failure = null;
   // Compare the two hosts' memory only if the hypervisor's outgoing migration is still open. After
   // an agent restart it is not, and nothing can read the frozen VM's memory.
-  if (isComparedAfterwards({ ...state.options.terms, verify: state.verify }) && state.isOpen)
+  if (
+    isVerifiedAfterResume({ ...state.options.terms, verify: state.verifyMode }) &&
+    state.isOutgoingOpen
+  )
     return startVerification(state);
   destroySource(state);
 }
@@ -192,9 +200,10 @@ export function onOutcomeTimeout(state: SourceState): void {
     );
   }
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
-  const isLate = state.phase === 'committed' && state.nowUs >= state.confirmDeadlineUs;
-  if (isLate) enterUnconfirmed(state, 'it does not answer');
-  queryDestination(state);
+  const isConfirmationOverdue =
+    state.phase === 'committed' && state.nowUs >= state.confirmDeadlineUs;
+  if (isConfirmationOverdue) enterUnconfirmed(state, 'it does not answer');
+  askWhetherVmResumed(state);
   state.setTimer('outcome', QUERY_RETRY_US);
 }
 
@@ -202,9 +211,9 @@ export function onOutcomeTimeout(state: SourceState): void {
  * Handles an operator's `dwcp vm claim` that gave the VM back to this host. Resumes the VM that is
  * frozen here, unless it may have run on the destination and written to its disks.
  */
-export function onClaimed(state: SourceState, operator: string): void {
+export function onClaimedByOperator(state: SourceState, operator: string): void {
   if (!isAwaitingOutcome(state)) return;
-  if (state.peerResumed) return proposeAbortToLearnOwner(state);
+  if (state.hasPeerResumedVm) return proposeAbortToLearnOwner(state);
   if (needsOperatorChoice(state)) return awaitOperatorChoice(state);
   state.failure = new DwcpError(
     'ERR_DWCP_CANCELLED',
@@ -214,28 +223,28 @@ export function onClaimed(state: SourceState, operator: string): void {
     },
   );
   state.logDecision('claim', `operator ${operator}`);
-  unfreeze(state);
+  resumeFrozenVm(state);
 }
 
 function onAborted(state: SourceState): void {
   const { code, message } =
-    state.cause ??
+    state.abortCause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination aborted the migration');
   state.logDecision('abort', message);
   state.failure = new DwcpError(code, `the migration was aborted: ${message}`, {
     hint: `"${state.options.terms.guestName}" runs at the source again; start the migration again.`,
   });
-  unfreeze(state);
+  resumeFrozenVm(state);
 }
 
-function unfreeze(state: SourceState): void {
+function resumeFrozenVm(state: SourceState): void {
   state.isCommitted = false;
-  state.isAwaitingChoice = false;
+  state.isAwaitingOperatorChoice = false;
   state.cancelTimer('outcome');
   state.enter('unfencing', state.failure?.message ?? 'the migration was aborted');
   // If the hypervisor's migration is still open, resume the VM by aborting it, which also undoes
   // the changes made for the final copy.
-  state.pendingOperation = state.isOpen ? 'abortGuest' : 'unfence';
+  state.pendingOperation = state.isOutgoingOpen ? 'abortGuest' : 'unfence';
   state.emit({ type: state.pendingOperation });
 }
 
@@ -245,23 +254,27 @@ function unfreeze(state: SourceState): void {
  */
 function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
-  const owner = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
-  state.logDecision('lost', owner);
+  const ownerText = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
+  state.logDecision('lost', ownerText);
   if (isDestinationMissingPages(state)) {
     state.isLost = true;
-    const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${owner}`;
+    const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'Start the VM again from its disks or a backup.',
     });
   } else if (!state.isCommitted) {
     state.isLost = true;
-    const what = `the paused process of "${guestName}" that a migration left on this host was killed: ${owner}`;
+    const what = `the paused process of "${guestName}" that a migration left on this host was killed: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_NOT_OWNER', what, {
       hint: 'See where it is with: dwcp status',
     });
-  } else if (!state.peerResumed && state.history !== null && state.history.ranEpoch < epoch) {
+  } else if (
+    !state.hasPeerResumedVm &&
+    state.vmHistory !== null &&
+    state.vmHistory.ranEpoch < epoch
+  ) {
     state.isLost = true;
-    const what = `"${guestName}" was handed over to ${state.options.to}, which never reported that the VM runs: ${owner}`;
+    const what = `"${guestName}" was handed over to ${state.options.to}, which never reported that the VM runs: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'The paused process that the migration left on the source was killed. See who owns the VM with: dwcp status',
     });
@@ -309,6 +322,6 @@ function isOwnedThroughThisMigration(state: SourceState, vm: VmOwnership | null)
   return vm?.by.type === 'migrated' && vm.by.migrationId === state.options.terms.migrationId;
 }
 
-function isPrepared(state: SourceState, vm: VmOwnership | null): boolean {
+function isStillPreparedInLog(state: SourceState, vm: VmOwnership | null): boolean {
   return vm?.migration?.migrationId === state.options.terms.migrationId;
 }

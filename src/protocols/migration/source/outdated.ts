@@ -10,9 +10,9 @@ import { buildFreezeRecord } from './freeze.ts';
 import type { SourceState } from './state.ts';
 import { onVerificationFailed, sendNextDigests } from './verification.ts';
 
-export function recordOutdated(state: SourceState): void {
-  if (state.outdatedRecord !== 'none') return;
-  state.outdatedRecord = 'writing';
+export function recordFrozenCopyOutdated(state: SourceState): void {
+  if (state.outdatedRecordStatus !== 'none') return;
+  state.outdatedRecordStatus = 'writing';
   state.emit({
     type: 'persist',
     token: 'outdated',
@@ -27,7 +27,7 @@ export function recordOutdated(state: SourceState): void {
  * resume it.
  */
 export function onOutdatedRecordStored(state: SourceState, outcome: Outcome<void>): void {
-  state.outdatedRecord = outcome.ok ? 'written' : 'none';
+  state.outdatedRecordStatus = outcome.ok ? 'written' : 'none';
   if (state.phase !== 'verifying') return;
   if (outcome.ok) sendNextDigests(state);
   else onVerificationFailed(state, outcome.error);

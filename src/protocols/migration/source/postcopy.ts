@@ -9,10 +9,10 @@
  */
 import { DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import {
-  awaitRunning,
+  askWhetherVmResumed,
+  awaitRunConfirmation,
   enterUnconfirmed,
   QUERY_RETRY_US,
-  queryDestination,
 } from './confirmation.ts';
 import { setGraceTimer } from './interruption.ts';
 import { destroySource } from './settlement.ts';
@@ -22,9 +22,9 @@ import type { SourceState } from './state.ts';
  * Pauses the VM for a post-copy switchover. Unlike in pre-copy, the QEMU process is not frozen with
  * SIGSTOP, because it must keep serving pages.
  */
-export function beginPostcopy(state: SourceState, reason: string): void {
+export function pauseForPostcopy(state: SourceState, reason: string): void {
   state.isPostcopy = true;
-  state.stoppedAtUs = state.nowUs;
+  state.vmPausedAtUs = state.nowUs;
   state.enter('fencing', reason);
   setGraceTimer(state);
   state.pendingOperation = 'fence';
@@ -35,14 +35,14 @@ export function beginPostcopy(state: SourceState, reason: string): void {
  * Starts post-copy once the replicated log names the destination as the owner. The VM now depends
  * on both hosts.
  */
-export function startPostcopy(state: SourceState): void {
+export function startPostcopyTransfer(state: SourceState): void {
   const { to } = state.options;
   state.enter('switching', `${to} owns the VM, sending the device state`);
   state.logDecision('postcopy', 'losing either host now loses the VM');
   state.pendingOperation = 'postcopy';
   state.emit({ type: 'postcopy' });
-  if (state.options.isRestored) queryDestination(state);
-  if (state.peerResumed) return onRunningAtDestination(state);
+  if (state.options.isRestoredFrozen) askWhetherVmResumed(state);
+  if (state.hasPeerResumedVm) return onRunningAtDestination(state);
   // The destination may have failed before this host saw the commit. It says so again only if asked.
   state.setTimer('outcome', QUERY_RETRY_US);
 }
@@ -69,7 +69,7 @@ export function onPostcopyDone(state: SourceState, outcome: Outcome<void>): void
   state.areAllPagesDelivered = true;
   state.logDecision('postcopy', 'the last page is at the destination');
   if (state.phase === 'postcopy') return destroySource(state);
-  if (state.phase === 'switching') awaitRunning(state);
+  if (state.phase === 'switching') awaitRunConfirmation(state);
 }
 
 /**
@@ -106,10 +106,11 @@ export function completeIfDestinationHasAllPages(state: SourceState): boolean {
 }
 
 export function keepQueryingDestination(state: SourceState): void {
-  // Only a restarted agent that found no process gives up. `isCopyGone` also covers an exit just
+  // Only a restarted agent that found no process gives up. `isFrozenProcessGone` also covers an exit just
   // before the destination resumed, when the post-copy stream may still report its end.
-  if (state.phase === 'postcopy' && state.options.isGone) return endWithoutPages(state);
-  queryDestination(state);
+  if (state.phase === 'postcopy' && state.options.isFrozenProcessGone)
+    return failPostcopyWithoutSource(state);
+  askWhetherVmResumed(state);
   state.setTimer('outcome', QUERY_RETRY_US);
 }
 
@@ -117,7 +118,7 @@ export function keepQueryingDestination(state: SourceState): void {
  * Ends an interrupted post-copy whose source process is gone, so that no page is left to keep. The
  * destination may have received them all, but has not said so when asked.
  */
-function endWithoutPages(state: SourceState): void {
+function failPostcopyWithoutSource(state: SourceState): void {
   const { terms: parameters, to } = state.options;
   const what = `the source process of "${parameters.guestName}" ended during post-copy, and it is unknown whether all of its memory had reached ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
@@ -134,7 +135,7 @@ function endWithoutPages(state: SourceState): void {
  */
 export function continuePostcopy(state: SourceState): void {
   state.send({ type: 'reattach' });
-  queryDestination(state);
+  askWhetherVmResumed(state);
 }
 
 /**
@@ -144,7 +145,7 @@ export function continuePostcopy(state: SourceState): void {
 export function isDestinationMissingPages({
   isPostcopy,
   areAllPagesDelivered,
-  peerResumed,
+  hasPeerResumedVm,
 }: SourceState): boolean {
-  return isPostcopy && peerResumed && !areAllPagesDelivered;
+  return isPostcopy && hasPeerResumedVm && !areAllPagesDelivered;
 }

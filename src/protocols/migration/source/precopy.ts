@@ -8,42 +8,42 @@ import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { LadderDecision } from '../ladder.ts';
 import {
+  crcFallbackMessage,
   isReattachable,
   type MigrationMessage,
-  olderPeerMessage,
   recordKey,
   survivesAgentRestart,
 } from '../types.ts';
 import { cannotHoldError } from '../unholdable.ts';
-import { abort, abortNow } from './abort.ts';
-import { awaitStart } from './early-start.ts';
+import { abortAndResumeVm, beginAbort } from './abort.ts';
+import { awaitPeerProcessStart } from './early-start.ts';
 import { freezeForSwitchover } from './freeze.ts';
-import { forgetPrediction, holdAgain, onHeldRoundDone } from './hold.ts';
+import { onHeldRoundDone, resetDowntimePrediction, tryReturnToHold } from './hold.ts';
 import { onLinkInterrupted, setGraceTimer, tryRecoverFromTransferError } from './interruption.ts';
 import { prepareCommand, prepareRefusedError } from './log.ts';
-import { beginPostcopy } from './postcopy.ts';
-import { onResumeApplied, reopenTransfer, requestReceivedHashes } from './reattach.ts';
-import { nextRound } from './rounds.ts';
+import { pauseForPostcopy } from './postcopy.ts';
+import { onRepeatedPrepareApplied, reopenTransfer, requestReceivedHashes } from './reattach.ts';
+import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, prepareTimeoutUs, type SourceState } from './state.ts';
 import type { SourceInput } from './types.ts';
-import { mayCompareBefore, startStrictVerification } from './verification.ts';
+import { mayVerifyBeforeSwitchover, startStrictVerification } from './verification.ts';
 
 /** How long to wait for a quorum. After that the migration fails and the VM keeps running. */
 const PROPOSE_TIMEOUT_MS = 5_000;
-const BUSY_RETRY_US = 100_000;
-const LOADED_TIMEOUT_US = 60_000_000;
+const PREPARE_CONFLICT_RETRY_US = 100_000;
+const DESTINATION_LOAD_TIMEOUT_US = 60_000_000;
 
-export function propose(state: SourceState): void {
+export function beginProposingMigration(state: SourceState): void {
   const { to } = state.options;
   if (!state.linkIsUp) return state.finish({ type: 'stayed', error: peerUnreachableError(to) });
   state.enter('proposing', 'recording the migration in the cluster log');
-  state.proposeUntilUs = state.nowUs + PROPOSE_TIMEOUT_MS * 1000;
+  state.proposeDeadlineUs = state.nowUs + PROPOSE_TIMEOUT_MS * 1000;
   proposePrepare(state);
 }
 
 export function proposePrepare(state: SourceState): void {
   if (state.phase !== 'proposing') return;
-  state.isProposed = true;
+  state.isPrepareProposed = true;
   const command = prepareCommand(state);
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: PROPOSE_TIMEOUT_MS });
 }
@@ -52,24 +52,25 @@ export function onPrepareApplied(state: SourceState, outcome: Outcome<OwnershipA
   if (state.phase !== 'proposing') return;
   if (state.isReattaching) {
     // If the peer has not connected since this agent restarted, wait for it as after a broken link.
-    const isAlone = !state.linkIsUp && state.linkOutage === null;
-    if (isAlone) onLinkInterrupted(state, peerUnreachableError(state.options.to));
-    return onResumeApplied(state, outcome);
+    const isPeerUnconnected = !state.linkIsUp && state.linkOutage === null;
+    if (isPeerUnconnected) onLinkInterrupted(state, peerUnreachableError(state.options.to));
+    return onRepeatedPrepareApplied(state, outcome);
   }
   // Even after a timeout, the `prepare` command may still reach the replicated log. The `abort`
   // command that is proposed here then undoes it.
-  if (!outcome.ok) return abort(state, outcome.error, false);
-  if (outcome.value.ok) return prepare(state);
-  state.isProposed = false;
+  if (!outcome.ok) return beginAbort(state, outcome.error, false);
+  if (outcome.value.ok) return askDestinationToPrepare(state);
+  state.isPrepareProposed = false;
   // The abort of the VM's previous migration may still be on its way into the log.
-  const isBusy = outcome.value.code === 'migrationPrepared';
-  if (isBusy && state.nowUs < state.proposeUntilUs) return state.setTimer('propose', BUSY_RETRY_US);
-  abort(state, prepareRefusedError(state, outcome.value), false);
+  const hasPreparedMigration = outcome.value.code === 'migrationPrepared';
+  if (hasPreparedMigration && state.nowUs < state.proposeDeadlineUs)
+    return state.setTimer('propose', PREPARE_CONFLICT_RETRY_US);
+  beginAbort(state, prepareRefusedError(state, outcome.value), false);
 }
 
-function prepare(state: SourceState): void {
+function askDestinationToPrepare(state: SourceState): void {
   const { terms: parameters, to } = state.options;
-  if (!state.linkIsUp) return abort(state, peerUnreachableError(to), false);
+  if (!state.linkIsUp) return beginAbort(state, peerUnreachableError(to), false);
   state.enter('preparing', 'waiting for the destination to prepare');
   state.send({ type: 'prepareRequest', terms: parameters });
   state.setTimer('prepare', prepareTimeoutUs(parameters));
@@ -86,18 +87,19 @@ export function onPrepareReply(
   }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const isExpected = state.phase === 'preparing' || state.phase === 'reattaching';
-  if (!isExpected || state.isOpen || state.pendingOperation !== null) return;
+  if (!isExpected || state.isOutgoingOpen || state.pendingOperation !== null) return;
   state.cancelTimer('prepare');
-  if (!outcome.ok) return abort(state, outcome.error, state.isReattaching);
+  if (!outcome.ok) return beginAbort(state, outcome.error, state.isReattaching);
   if (!state.isReattaching) state.enter('opening', 'the destination is ready');
-  state.isPeerHolding = isReattachable(state.options.terms) || outcome.value['holdsPages'] === true;
+  state.peerHasEarlierPages =
+    isReattachable(state.options.terms) || outcome.value['holdsPages'] === true;
   if (state.hold !== null) state.hold.canPeerRecheck = canRecheck === true;
-  state.isPeerStarting = outcome.value['isStarting'] === true;
+  state.isPeerProcessStarting = outcome.value['isStarting'] === true;
   state.peerSlowSinceUs = null;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
   state.sendsDigestRuns = takesDigestRuns === true;
   state.sendsDiskRuns = takesDiskRuns === true;
-  if (state.digestKey === null) state.logDecision('unkeyed', olderPeerMessage(state.options.to));
+  if (state.digestKey === null) state.logDecision('unkeyed', crcFallbackMessage(state.options.to));
   recordOutgoingMigration(state);
   state.pendingOperation = 'openOutgoing';
   const { digestKey, startOverReason } = state;
@@ -110,32 +112,32 @@ export function onOutgoingOpened(
   outcome: Outcome<OutgoingMigration | null>,
 ): void {
   state.pendingOperation = null;
-  if (outcome.ok) state.isOpen = true;
-  const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
+  if (outcome.ok) state.isOutgoingOpen = true;
+  const prefersStrictVerify = outcome.ok && outcome.value?.comparesBefore === true;
   const isVerifyAsked = state.options.asked?.verify !== undefined;
-  if (isBefore && mayCompareBefore(state.options)) state.verify = 'strict';
+  if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
   // Without a digest key the destination runs an older release. It does not hash the pages that it
   // passes to its QEMU, so it has no digests to compare with ours.
-  const hasNoDigests = isBefore && state.digestKey === null;
-  state.isBeyondComparison = hasNoDigests && state.verify === 'after' && !isVerifyAsked;
-  state.uncomparedMemory = (outcome.ok && outcome.value?.uncompared) || null;
+  const hasNoDigests = prefersStrictVerify && state.digestKey === null;
+  state.isVerificationOmitted = hasNoDigests && state.verifyMode === 'after' && !isVerifyAsked;
+  state.uncomparedMemoryText = (outcome.ok && outcome.value?.uncompared) || null;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
   // far.
   state.isWritten = false;
-  if (state.pendingAbort !== null) return abortNow(state);
+  if (state.pendingAbort !== null) return abortAndResumeVm(state);
   // The destination lost its incoming VM while we were opening the transfer, so start over. If the
   // link is down, `onLinkRestored` does that after reconnecting.
   if (state.isTransferLost) return state.linkIsUp ? reopenTransfer(state) : undefined;
-  if (!outcome.ok) return abort(state, outcome.error, true);
+  if (!outcome.ok) return beginAbort(state, outcome.error, true);
   const streamReason = outcome.value?.memory?.reason ?? null;
   if (state.hold !== null && streamReason !== null) {
-    return abort(state, cannotHoldError(state.options.terms.guestName, streamReason), true);
+    return beginAbort(state, cannotHoldError(state.options.terms.guestName, streamReason), true);
   }
-  forgetPrediction(state);
-  if (state.isReattaching && state.isPeerHolding) return requestReceivedHashes(state);
+  resetDowntimePrediction(state);
+  if (state.isReattaching && state.peerHasEarlierPages) return requestReceivedHashes(state);
   state.isReattaching = false;
   state.enter('precopy', 'sending all memory');
-  nextRound(state);
+  startNextRound(state);
 }
 
 /**
@@ -164,28 +166,28 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
   if (!outcome.ok) {
     return tryRecoverFromTransferError(state, outcome.error)
       ? undefined
-      : abort(state, outcome.error, true);
+      : beginAbort(state, outcome.error, true);
   }
   const { terms: parameters } = state.options;
   const { sentPages, remainingBytes, elapsedUs, stopped, scanUs = 0 } = outcome.value;
   state.round += 1;
-  const wasCut = state.isRoundInterrupted;
+  const wasRoundInterrupted = state.isRoundInterrupted;
   state.isRoundInterrupted = state.linkOutage !== null;
   const heldDowntimeMs = state.predictedDowntimeMs;
   const holdFields = heldDowntimeMs === null ? {} : { heldDowntimeMs };
   state.send({ type: 'roundDone', round: state.round, sentPages, remainingBytes, ...holdFields });
-  if (wasCut && !stopped) {
+  if (wasRoundInterrupted && !stopped) {
     state.remainingBytes = remainingBytes;
-    state.reason = 'the link was down during this round, so its rate is ignored';
-    return nextRound(state);
+    state.progressText = 'the link was down during this round, so its rate is ignored';
+    return startNextRound(state);
   }
   // Later rounds do not refer to storage, so those pages would make the link look too fast.
   const sentBytes = Math.max(0, sentPages * parameters.pageBytes - referencedBytes);
   state.remainingBytes = remainingBytes;
-  if (state.isPeerStarting) return awaitStart(state, { sentBytes, elapsedUs });
+  if (state.isPeerProcessStarting) return awaitPeerProcessStart(state, { sentBytes, elapsedUs });
   const { hold } = state;
-  const measured = {
-    round: state.round - (hold?.roundsBefore ?? 0),
+  const measurements = {
+    round: state.round - (hold?.roundsBeforeSeries ?? 0),
     sentBytes,
     elapsedUs,
     scanMs: Math.floor(scanUs / 1000),
@@ -194,28 +196,30 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
     maxBytesPerSec,
     stopped,
   };
-  if (hold?.isHeld) return onHeldRoundDone(state, hold, measured);
-  applyLadderDecision(state, state.ladder.afterRound(measured));
+  if (hold?.isHeld) return onHeldRoundDone(state, hold, measurements);
+  applyLadderDecision(state, state.ladder.afterRound(measurements));
 }
 
 function applyLadderDecision(state: SourceState, decision: LadderDecision): void {
   const { hold } = state;
   assert(hold?.isHeld !== true, 'a held migration does not converge before its cutover');
   state.etaMs = decision.etaMs;
-  state.reason = decision.reason;
+  state.progressText = decision.reason;
   state.logDecision(decision.action, decision.reason);
-  if (decision.action === 'round') return nextRound(state);
+  if (decision.action === 'round') return startNextRound(state);
   if (decision.action === 'abort') {
-    return holdAgain(state, decision.error) ? nextRound(state) : abort(state, decision.error, true);
+    return tryReturnToHold(state, decision.error)
+      ? startNextRound(state)
+      : beginAbort(state, decision.error, true);
   }
   if (decision.action === 'help') {
-    if (hold !== null && decision.help.type === 'throttle') hold.throttleSteps += 1;
+    if (hold !== null && decision.help.type === 'throttle') hold.throttleStepCount += 1;
     state.pendingOperation = 'help';
     return state.emit({ type: 'help', help: decision.help });
   }
-  if (decision.action === 'postcopy') return beginPostcopy(state, decision.reason);
+  if (decision.action === 'postcopy') return pauseForPostcopy(state, decision.reason);
   state.enter('stopAndCopy', decision.reason);
-  state.stoppedAtUs = state.nowUs;
+  state.vmPausedAtUs = state.nowUs;
   setGraceTimer(state);
   state.pendingOperation = 'stopAndCopy';
   state.emit({ type: 'stopAndCopy' });
@@ -229,34 +233,34 @@ export function onMeasureDone(state: SourceState, outcome: Outcome<void>): void 
   if (state.phase !== 'precopy' || state.pendingOperation !== 'help') return;
   state.pendingOperation = null;
   // The link broke meanwhile, which ended the cutover.
-  if (state.hold?.isHeld) return nextRound(state);
+  if (state.hold?.isHeld) return startNextRound(state);
   // Throttling is the last measure, so a failure after it has begun is that of a throttle step.
-  if (!outcome.ok && state.hold?.isThrottled) state.hold.throttleSteps -= 1;
+  if (!outcome.ok && state.hold?.isThrottled) state.hold.throttleStepCount -= 1;
   const { text, next } = state.ladder.onMeasureDone(outcome);
   state.logDecision(outcome.ok ? 'helped' : 'notHelped', text);
   if (next !== null) return applyLadderDecision(state, next);
-  nextRound(state);
+  startNextRound(state);
 }
 
 export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport>): void {
   if (state.phase !== 'stopAndCopy') return;
   state.pendingOperation = null;
-  if (!outcome.ok) return abort(state, outcome.error, true);
+  if (!outcome.ok) return beginAbort(state, outcome.error, true);
   state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
   state.enter('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');
   state.send({ type: 'copied' });
-  state.setTimer('loaded', LOADED_TIMEOUT_US);
-  if (state.isWritten) onStateWritten(state);
+  state.setTimer('loaded', DESTINATION_LOAD_TIMEOUT_US);
+  if (state.isWritten) onVmStateWritten(state);
 }
 
 /**
  * Freezes the VM while the destination is still loading, which saves a round trip of downtime. If
  * the load fails, the abort in the log lets the VM resume on the source.
  */
-export function onStateWritten(state: SourceState): void {
+export function onVmStateWritten(state: SourceState): void {
   state.isWritten = true;
-  if (state.phase !== 'awaitLoaded' || state.verify === 'strict') return;
+  if (state.phase !== 'awaitLoaded' || state.verifyMode === 'strict') return;
   state.cancelTimer('loaded');
   freezeForSwitchover(state);
 }
@@ -266,9 +270,9 @@ export function onStateWritten(state: SourceState): void {
  * the source. With `verify: 'strict'`, the memory of the two hosts is compared first.
  */
 export function onPeerLoaded(state: SourceState): void {
-  state.isLoaded = true;
+  state.hasPeerLoadedVm = true;
   if (state.phase !== 'awaitLoaded') return;
   state.cancelTimer('loaded');
-  if (state.verify === 'strict') return startStrictVerification(state);
+  if (state.verifyMode === 'strict') return startStrictVerification(state);
   freezeForSwitchover(state);
 }

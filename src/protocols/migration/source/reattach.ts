@@ -16,24 +16,24 @@ import { PAGE_HASH_BYTES } from '../../../ports/memory.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { protocolViolation } from '../errors.ts';
-import { memoryPagesOf } from '../page-space.ts';
+import { memoryPageCountOf } from '../page-space.ts';
 import {
+  HASH_REQUESTS_IN_FLIGHT_MAX,
   isReattachable,
   type MigrationMessage,
-  RECEIVED_BLOCK_PAGES,
-  RECEIVED_REQUESTS_MAX,
+  PAGES_PER_HASH_REQUEST,
 } from '../types.ts';
-import { abort, fail } from './abort.ts';
+import { abortUnlessIrreversible, beginAbort } from './abort.ts';
 import { prepareCommand, prepareRefusedError } from './log.ts';
-import { nextRound } from './rounds.ts';
+import { startNextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState } from './state.ts';
 
 /**
  * Continues a pre-copy that the previous agent process had started. It first repeats the `prepare`
  * command, so that the replicated log confirms that the migration is still valid.
  */
-export function resume(state: SourceState): void {
-  state.isProposed = true;
+export function continueAfterAgentRestart(state: SourceState): void {
+  state.isPrepareProposed = true;
   state.hasOutgoingRecord = true;
   state.isReattaching = true;
   state.enter('proposing', 'the agent restarted, checking that the migration is still valid');
@@ -41,13 +41,16 @@ export function resume(state: SourceState): void {
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: null });
 }
 
-export function onResumeApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
-  if (!outcome.ok) return abort(state, outcome.error, false);
+export function onRepeatedPrepareApplied(
+  state: SourceState,
+  outcome: Outcome<OwnershipAnswer>,
+): void {
+  if (!outcome.ok) return beginAbort(state, outcome.error, false);
   if (!outcome.value.ok) {
-    state.isProposed = false;
-    return abort(state, prepareRefusedError(state, outcome.value), false);
+    state.isPrepareProposed = false;
+    return beginAbort(state, prepareRefusedError(state, outcome.value), false);
   }
-  state.restarts += 1;
+  state.agentRestartCount += 1;
   // Resume the VM, which the previous agent process may have left paused. That is safe, because the
   // replicated log has just confirmed that this host owns it.
   state.enter('reattaching', 'the agent restarted, continuing the migration');
@@ -61,17 +64,17 @@ export function onResumeApplied(state: SourceState, outcome: Outcome<OwnershipAn
  */
 export function reattachAfterRestart(state: SourceState): void {
   state.isReattaching = true;
-  state.restarts += 1;
+  state.agentRestartCount += 1;
   state.cancelTimer('prepare');
   state.enter('reattaching', `${state.options.to} restarted, asking it to continue`);
   reopenTransfer(state);
 }
 
 /** Copies everything again, to a new destination process, after a transfer failed with `StartOverError`. */
-export function startOver(state: SourceState, reason: string): void {
+export function restartCopyFromScratch(state: SourceState, reason: string): void {
   state.isReattaching = true;
   state.startOverReason = reason;
-  state.startOvers += 1;
+  state.startOverCount += 1;
   state.logDecision('starting over', reason);
   state.enter('reattaching', `starting the copy over, because ${reason}`);
   reopenTransfer(state);
@@ -86,7 +89,7 @@ export function reopenTransfer(state: SourceState): void {
   // lost; `opened` then calls this function again.
   state.isTransferLost = state.pendingOperation === 'openOutgoing';
   if (state.isTransferLost || isResumingGuest(state)) return;
-  if (!state.isOpen) return askToReattach(state);
+  if (!state.isOutgoingOpen) return askToReattach(state);
   state.pendingOperation = 'abortGuest';
   state.emit({ type: 'abortGuest' });
 }
@@ -97,18 +100,18 @@ function isResumingGuest({ pendingOperation }: SourceState): boolean {
 
 /** Called once the VM runs again and the old outgoing transfer is closed. */
 export function onGuestResumed(state: SourceState, outcome: Outcome<void>): void {
-  state.isOpen = false;
-  if (!outcome.ok) return fail(state, outcome.error);
+  state.isOutgoingOpen = false;
+  if (!outcome.ok) return abortUnlessIrreversible(state, outcome.error);
   askToReattach(state);
 }
 
 function askToReattach(state: SourceState): void {
   if (!state.linkIsUp) return;
-  state.receivedRequestedPages = 0;
-  state.receivedPages = 0;
-  state.receivedComparedPages = 0;
-  state.receivedEqualPages = 0;
-  state.receivedBlocks = [];
+  state.hashesRequestedCount = 0;
+  state.hashesReceivedCount = 0;
+  state.hashesComparedCount = 0;
+  state.pagesAlreadyAtPeer = 0;
+  state.uncomparedHashBlocks = [];
   const { terms: parameters } = state.options;
   state.send(
     isReattachable(parameters) ? { type: 'regain' } : { type: 'prepareRequest', terms: parameters },
@@ -118,20 +121,20 @@ function askToReattach(state: SourceState): void {
 
 /**
  * Asks the destination for the hashes of the pages that it already has, keeping up to
- * `RECEIVED_REQUESTS_MAX` requests pending. Called again for every answer, which restarts the
+ * `HASH_REQUESTS_IN_FLIGHT_MAX` requests pending. Called again for every answer, which restarts the
  * timeout.
  */
 export function requestReceivedHashes(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
-  const pageCount = memoryPagesOf(state.options.terms);
+  const pageCount = memoryPageCountOf(state.options.terms);
   while (
-    state.receivedRequestedPages < pageCount &&
-    state.receivedRequestedPages - state.receivedPages <
-      RECEIVED_REQUESTS_MAX * RECEIVED_BLOCK_PAGES
+    state.hashesRequestedCount < pageCount &&
+    state.hashesRequestedCount - state.hashesReceivedCount <
+      HASH_REQUESTS_IN_FLIGHT_MAX * PAGES_PER_HASH_REQUEST
   ) {
-    const firstPage = state.receivedRequestedPages;
-    const pages = Math.min(RECEIVED_BLOCK_PAGES, pageCount - firstPage);
-    state.receivedRequestedPages += pages;
+    const firstPage = state.hashesRequestedCount;
+    const pages = Math.min(PAGES_PER_HASH_REQUEST, pageCount - firstPage);
+    state.hashesRequestedCount += pages;
     state.emit({ type: 'askReceived', firstPage, pageCount: pages });
   }
 }
@@ -139,10 +142,10 @@ export function requestReceivedHashes(state: SourceState): void {
 /** Repeats the requests that were unanswered when the link broke. */
 export function repeatHashRequests(state: SourceState): void {
   if (isResumingGuest(state)) return;
-  if (!state.isOpen) return reopenTransfer(state);
+  if (!state.isOutgoingOpen) return reopenTransfer(state);
   // After a broken link the destination aborts unless the source says that it continues.
   state.send({ type: 'reattach' });
-  state.receivedRequestedPages = state.receivedPages;
+  state.hashesRequestedCount = state.hashesReceivedCount;
   requestReceivedHashes(state);
 }
 
@@ -152,21 +155,24 @@ export function onReceivedPageHashes(
 ): void {
   // Ignore hashes other than the ones expected next: a request that was repeated may be answered
   // twice.
-  if (state.phase !== 'reattaching' || firstPage !== state.receivedPages) return;
-  const pages = Math.min(RECEIVED_BLOCK_PAGES, memoryPagesOf(state.options.terms) - firstPage);
-  if (firstPage >= state.receivedRequestedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
+  if (state.phase !== 'reattaching' || firstPage !== state.hashesReceivedCount) return;
+  const pages = Math.min(
+    PAGES_PER_HASH_REQUEST,
+    memoryPageCountOf(state.options.terms) - firstPage,
+  );
+  if (firstPage >= state.hashesRequestedCount || hashes.length !== pages * PAGE_HASH_BYTES) {
     const what = `${state.options.to} sent page hashes that were not requested`;
-    return fail(state, protocolViolation(what));
+    return abortUnlessIrreversible(state, protocolViolation(what));
   }
-  state.receivedPages += pages;
-  state.receivedBlocks.push({ firstPage, hashes });
+  state.hashesReceivedCount += pages;
+  state.uncomparedHashBlocks.push({ firstPage, hashes });
   compareReceivedHashes(state);
   requestReceivedHashes(state);
 }
 
 function compareReceivedHashes(state: SourceState): void {
   if (state.pendingOperation !== null) return;
-  const block = state.receivedBlocks.shift();
+  const block = state.uncomparedHashBlocks.shift();
   if (block === undefined) return;
   state.pendingOperation = 'compareReceived';
   state.emit({ type: 'compareReceived', ...block });
@@ -177,16 +183,16 @@ export function onReceivedHashesCompared(state: SourceState, outcome: Outcome<nu
   // aborted.
   if (state.pendingOperation !== 'compareReceived') return;
   state.pendingOperation = null;
-  if (!outcome.ok) return abort(state, outcome.error, true);
-  const pageCount = memoryPagesOf(state.options.terms);
-  const remainingPages = pageCount - state.receivedComparedPages;
-  state.receivedComparedPages += Math.min(RECEIVED_BLOCK_PAGES, remainingPages);
-  state.receivedEqualPages += outcome.value;
-  if (state.receivedComparedPages < pageCount) return compareReceivedHashes(state);
+  if (!outcome.ok) return beginAbort(state, outcome.error, true);
+  const pageCount = memoryPageCountOf(state.options.terms);
+  const remainingPages = pageCount - state.hashesComparedCount;
+  state.hashesComparedCount += Math.min(PAGES_PER_HASH_REQUEST, remainingPages);
+  state.pagesAlreadyAtPeer += outcome.value;
+  if (state.hashesComparedCount < pageCount) return compareReceivedHashes(state);
   state.isReattaching = false;
   state.cancelTimer('prepare');
-  const reason = `${state.receivedEqualPages} of ${pageCount} pages are at ${state.options.to} already`;
+  const reason = `${state.pagesAlreadyAtPeer} of ${pageCount} pages are at ${state.options.to} already`;
   state.logDecision('regained', reason);
   state.enter('precopy', reason);
-  nextRound(state);
+  startNextRound(state);
 }

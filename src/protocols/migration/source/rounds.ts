@@ -2,27 +2,27 @@
 import type { SourceState } from './state.ts';
 
 /** A request for Ceph's lock waits this long for a client that was killed. */
-const SLOW_HANDOVER_MS = 5_000;
+const CEPH_LOCK_STALL_MS = 5_000;
 
 /** Rounds pause while the link is down, because their pages could not be sent. */
-export function nextRound(state: SourceState): void {
+export function startNextRound(state: SourceState): void {
   if (state.linkOutage !== null) return;
   // Even the first round must wait, because QEMU may end it with the switchover.
-  state.storageReadyAtUs ??= state.nowUs + state.handover.slowForUs;
+  state.storageReadyAtUs ??= state.nowUs + state.storageHandover.slowForUs;
   const waitUs = state.storageReadyAtUs - state.nowUs;
-  if (waitUs > 0 && state.options.terms.maxDowntimeMs <= SLOW_HANDOVER_MS) {
+  if (waitUs > 0 && state.options.terms.maxDowntimeMs <= CEPH_LOCK_STALL_MS) {
     state.pendingOperation = 'awaitStorage';
-    state.reason = `waiting ${Math.ceil(waitUs / 1e6)} s for Ceph to forget the VM's previous process, which would stall its disk for 5 s`;
+    state.progressText = `waiting ${Math.ceil(waitUs / 1e6)} s for Ceph to forget the VM's previous process, which would stall its disk for 5 s`;
     return state.setTimer('storage', waitUs);
   }
   state.pendingOperation = 'round';
-  if (state.handover.flushes) state.emit({ type: 'storage', step: 'writeBack' });
+  if (state.storageHandover.flushes) state.emit({ type: 'storage', step: 'writeBack' });
   state.emit({ type: 'round' });
 }
 
 export function onStorageReady(state: SourceState): void {
   if (state.pendingOperation !== 'awaitStorage') return;
   state.pendingOperation = null;
-  state.reason = 'sending all memory';
-  nextRound(state);
+  state.progressText = 'sending all memory';
+  startNextRound(state);
 }

@@ -4,14 +4,14 @@
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
-import { verdictOf } from '../verdict.ts';
-import { abortNow, deleteFreezeRecord } from './abort.ts';
+import { equalityVerdictOf } from '../verdict.ts';
+import { abortAndResumeVm, deleteMigrationRecords } from './abort.ts';
 import { onGuestResumed } from './reattach.ts';
 import type { SourceState } from './state.ts';
-import type { PlainOperation, Verification } from './types.ts';
+import type { Verification, VoidOperation } from './types.ts';
 
 /** Longer than the 5 s after which a guest's file system usually commits its journal. */
-const LINGER_US = 6_000_000;
+const STORAGE_LOCK_LINGER_US = 6_000_000;
 
 export function destroySource(state: SourceState): void {
   assert(
@@ -26,70 +26,73 @@ export function destroySource(state: SourceState): void {
 /** Destroys the source VM as soon as no digests are being read from its frozen memory. */
 export function destroySourceWhenIdle(state: SourceState): void {
   if (state.phase !== 'releasing' || state.pendingOperation !== null) return;
-  if (!state.handover.lingers || state.isLost) return kill(state);
-  state.reason = "waiting for the guest's next write to take over the storage's lock";
+  if (!state.storageHandover.lingers || state.isLost) return emitDestroySource(state);
+  state.progressText = "waiting for the guest's next write to take over the storage's lock";
   state.pendingOperation = 'linger';
-  state.setTimer('linger', LINGER_US);
+  state.setTimer('linger', STORAGE_LOCK_LINGER_US);
 }
 
 export function onLingerExpired(state: SourceState): void {
-  if (state.pendingOperation === 'linger') kill(state);
+  if (state.pendingOperation === 'linger') emitDestroySource(state);
 }
 
-function kill(state: SourceState): void {
+function emitDestroySource(state: SourceState): void {
   state.pendingOperation = 'destroySource';
   state.emit({ type: 'destroySource' });
 }
 
 /** Called when the source VM has been destroyed or resumed. */
-export function onSourceVmSettled(
+export function onSourceDestroyedOrResumed(
   state: SourceState,
-  operation: Exclude<PlainOperation, 'flushStorage' | 'fence' | 'postcopy'>,
+  operation: Exclude<VoidOperation, 'flushStorage' | 'fence' | 'postcopy'>,
   outcome: Outcome<void>,
 ): void {
   if (state.phase === 'reattaching') return onGuestResumed(state, outcome);
-  if (state.pendingAbort !== null && operation === 'unfence') return abortNow(state);
+  if (state.pendingAbort !== null && operation === 'unfence') return abortAndResumeVm(state);
   if (!outcome.ok) {
     // The VM is left as it is. Its record is kept, so a restarted agent tries again.
     state.logDecision(`${operation} failed`, outcome.error.message);
     state.failure = outcome.error;
-    return finish(state);
+    return finishMigration(state);
   }
-  if (operation !== 'destroySource') return deleteFreezeRecord(state);
-  state.enter('settling', state.reason);
+  if (operation !== 'destroySource') return deleteMigrationRecords(state);
+  state.enter('settling', state.progressText);
   // The source VM's process is dead. Delete the VM's record first, and the record that it was
   // frozen for this migration second. After a crash in between, the remaining record lets the agent
   // finish the clean-up. In the other order, the agent would believe that it still runs the dead
   // VM.
   const key = recordKey('guest', state.options.terms.guestName);
   state.emit({ type: 'forget', token: 'forgetGuest', key });
-  deleteFreezeRecord(state);
+  deleteMigrationRecords(state);
 }
 
 export function onFreezeRecordDeleted(state: SourceState, outcome: Outcome<void>): void {
   if (!outcome.ok) state.logDecision('record kept', outcome.error.message);
-  finish(state);
+  finishMigration(state);
 }
 
-function finish(state: SourceState): void {
+function finishMigration(state: SourceState): void {
   if (state.isCommitted && !state.isLost) {
-    return state.finish({ type: 'moved', verification: verificationOf(state) });
+    return state.finish({ type: 'moved', verification: summarizeVerification(state) });
   }
   const error = state.failure;
   assert(error !== null, 'a failed migration has an error');
   state.finish({ type: state.isLost ? 'lost' : 'stayed', error });
 }
 
-function verificationOf(state: SourceState): Verification | null {
+function summarizeVerification(state: SourceState): Verification | null {
   // In post-copy the VM writes to memory while pages arrive, so memory cannot be verified.
-  if (state.verify === 'off' || state.isPostcopy || state.isBeyondComparison) return null;
+  if (state.verifyMode === 'off' || state.isPostcopy || state.isVerificationOmitted) return null;
   const { comparedPages, differentPages, pageCount, regions } = state;
   const disks = regions.flatMap(({ disk, endPage }, index) => {
-    const isEqual = verdictOf(state.differentPagesByRegion[index] ?? 0, comparedPages >= endPage);
+    const isEqual = equalityVerdictOf(
+      state.differentPagesByRegion[index] ?? 0,
+      comparedPages >= endPage,
+    );
     return disk === null ? [] : [{ name: disk.name, isEqual }];
   });
-  const complete = comparedPages === pageCount && state.uncomparedMemory === null;
-  const cutShortBy = state.cutShortBy ?? state.uncomparedMemory;
+  const complete = comparedPages === pageCount && state.uncomparedMemoryText === null;
+  const cutShortBy = state.verifyEndedEarlyReason ?? state.uncomparedMemoryText;
   const isKeyed = state.digestKey !== null;
   return { comparedPages, differentPages, complete, isKeyed, cutShortBy, disks };
 }

@@ -15,7 +15,7 @@ import type { MigrationMessage, VerifyMode } from '../types.ts';
 import { HoldState } from './hold-state.ts';
 import {
   IRREVERSIBLE_PHASES,
-  NO_HANDOVER,
+  NO_STORAGE_HANDOVER,
   type SourceEffect,
   type SourceOperation,
   type SourceOptions,
@@ -49,18 +49,18 @@ export class SourceState {
   readonly pageCount: number;
   readonly regions: readonly PageRegion[];
   phase: SourcePhase = 'idle';
-  reason = 'not started';
+  progressText = 'not started';
   nowUs = 0;
   linkIsUp: boolean;
   /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
   pendingOperation: SourceOperation | 'persistFence' | 'awaitStorage' | 'linger' | null = null;
-  handover: HandoverSteps = NO_HANDOVER;
+  storageHandover: HandoverSteps = NO_STORAGE_HANDOVER;
   storageReadyAtUs: number | null = null;
   /**
    * The hypervisor has an open outgoing migration, which ends only by an abort or by destroying the
    * source VM.
    */
-  isOpen = false;
+  isOutgoingOpen = false;
   /** The error that an operator is shown; null while all is well. */
   failure: DwcpError | null = null;
 
@@ -71,26 +71,26 @@ export class SourceState {
   readonly hold: HoldState | null;
   /** Why the copy started over, after which it uses no dedicated connection. */
   startOverReason: string | null = null;
-  startOvers = 0;
+  startOverCount = 0;
   remainingBytes = 0;
   etaMs: Interval | null = null;
-  stoppedAtUs: number | null = null;
+  vmPausedAtUs: number | null = null;
   /** The VM was already paused before the migration reached the switchover. */
   staysPaused = false;
   /** The VM's process has written its whole state and may be frozen while the destination QEMU loads. */
   isWritten = false;
-  isLoaded = false;
+  hasPeerLoadedVm = false;
   /**
    * When memory is verified: the requested mode, or `strict` (before the switchover) if the
    * hypervisor prefers that and it fits into the downtime.
    */
-  verify: VerifyMode;
+  verifyMode: VerifyMode;
   /**
    * True if the migration's result omits the comparison of the two hosts' memory. This happens when
    * the operator did not ask for one, it is impossible after the switchover, and it would take too
    * long before it.
    */
-  isBeyondComparison = false;
+  isVerificationOmitted = false;
   /**
    * The key for page digests that both hosts agreed on. Null if the destination runs an older
    * release.
@@ -99,14 +99,14 @@ export class SourceState {
   /**
    * Describes the part of the VM's memory that cannot be compared between the two hosts, if any.
    */
-  uncomparedMemory: string | null = null;
+  uncomparedMemoryText: string | null = null;
   /** Why the memory verification after the commit ended early; null if it did not. */
-  cutShortBy: string | null = null;
+  verifyEndedEarlyReason: string | null = null;
   /**
    * The destination's agent restarted after the VM was frozen, and so lost the page digests needed
    * to compare the two hosts' memory.
    */
-  hasPeerForgotten = false;
+  hasPeerLostDigests = false;
   /**
    * The link broke after the VM was frozen, so the destination may have given up comparing its
    * memory with the source's.
@@ -116,7 +116,7 @@ export class SourceState {
   // Recovery from a broken link
   /** The link outage that the migration is waiting out; null if there is none. */
   linkOutage: { readonly sinceUs: number; readonly error: DwcpError } | null = null;
-  cuts = 0;
+  linkOutageCount = 0;
   /** The link was down during the current round, so the round's rate is meaningless. */
   isRoundInterrupted = false;
   isFreezeRecordDurable = false;
@@ -132,22 +132,22 @@ export class SourceState {
    * The destination still has pages from an interrupted attempt, which need not be sent again if
    * unchanged.
    */
-  isPeerHolding = false;
+  peerHasEarlierPages = false;
   /** The destination takes pages, but its process has yet to start. */
-  isPeerStarting = false;
+  isPeerProcessStarting = false;
   /** When the destination first said that its process is slow to start. */
   peerSlowSinceUs: number | null = null;
-  restarts = 0;
+  agentRestartCount = 0;
   hasOutgoingRecord = false;
   /**
    * Progress in finding out which pages the destination already has: the numbers of pages whose
    * hashes were requested, received, compared and found equal.
    */
-  receivedRequestedPages = 0;
-  receivedPages = 0;
-  receivedComparedPages = 0;
-  receivedEqualPages = 0;
-  receivedBlocks: { readonly firstPage: number; readonly hashes: Uint8Array }[] = [];
+  hashesRequestedCount = 0;
+  hashesReceivedCount = 0;
+  hashesComparedCount = 0;
+  pagesAlreadyAtPeer = 0;
+  uncomparedHashBlocks: { readonly firstPage: number; readonly hashes: Uint8Array }[] = [];
 
   // The reason for a requested abort, which is possible only until the destination is told that the
   // VM is frozen. Null if no abort was requested.
@@ -158,22 +158,22 @@ export class SourceState {
    * This migration's `prepare` command was proposed to the replicated log and may take effect at
    * any time, so a failure must log an abort.
    */
-  isProposed = false;
-  proposeUntilUs = 0;
+  isPrepareProposed = false;
+  proposeDeadlineUs = 0;
   isCommitted = false;
   /**
    * This host has proposed to the replicated log to abort the migration. The result will say who
    * owns the VM.
    */
-  isQueryingLog = false;
+  isAbortProposalPending = false;
   /**
    * Why this host proposed to abort. It is reported if the abort reaches the log before the commit.
    */
-  cause: DwcpError | null = null;
+  abortCause: DwcpError | null = null;
   /**
    * The destination has reported that the VM runs there, possibly before this host saw the commit.
    */
-  peerResumed: boolean;
+  hasPeerResumedVm: boolean;
   /** The destination reported after the commit that the VM does not run there. */
   hasPeerFailed = false;
   /** The destination's attempt to resume the VM failed, so the VM has written nothing there. */
@@ -182,7 +182,7 @@ export class SourceState {
    * Progress in recording on disk that the VM has run at the destination. From then on, the frozen
    * VM process on this host is stale and must not be resumed.
    */
-  outdatedRecord: 'none' | 'writing' | 'written';
+  outdatedRecordStatus: 'none' | 'writing' | 'written';
   /**
    * When the destination must have confirmed that the VM runs. After that, the phase becomes
    * `unconfirmed`.
@@ -194,16 +194,16 @@ export class SourceState {
    * What the replicated log remembers about the VM, such as where it last ran and on which disks.
    * Null while the cluster uses an older log format.
    */
-  history: VmHistory | null;
+  vmHistory: VmHistory | null;
   /**
    * An operator gave the VM back to this host with `dwcp vm claim`, and must still choose whether
    * to resume or discard the VM process that this host froze for the switchover.
    */
-  isAwaitingChoice = false;
+  isAwaitingOperatorChoice = false;
   /** The operator stated that the VM never ran at the destination, so the source may resume it. */
-  mayResume = false;
+  mayResumeFrozenCopy = false;
   /** The VM's process on this host has exited, so there is nothing to resume. */
-  isCopyGone: boolean;
+  isFrozenProcessGone: boolean;
 
   // Post-copy
   isPostcopy: boolean;
@@ -217,10 +217,10 @@ export class SourceState {
   // Verification
   sendsDigestRuns = false;
   sendsDiskRuns = false;
-  nextDigestPage = 0;
+  nextPageToDigest = 0;
   /** What is digested but not sent yet, piece by piece. */
-  readonly unsentPieces: DigestRun[][] = [];
-  nextBlockPage = 0;
+  readonly unsentDigestPieces: DigestRun[][] = [];
+  nextPageToSendDigest = 0;
   /** Where each block ends that the destination has not answered. */
   unansweredBlockEnds: number[] = [];
   comparedPages = 0;
@@ -233,13 +233,13 @@ export class SourceState {
   constructor(options: SourceOptions) {
     this.options = options;
     this.linkIsUp = options.linkIsUp;
-    this.history = options.history ?? null;
-    this.isCopyGone = options.isGone ?? false;
+    this.vmHistory = options.history ?? null;
+    this.isFrozenProcessGone = options.isFrozenProcessGone ?? false;
     this.isPostcopy = options.isPostcopy ?? false;
-    this.peerResumed = options.isOutdated ?? false;
-    this.outdatedRecord = this.peerResumed ? 'written' : 'none';
+    this.hasPeerResumedVm = options.isOutdated ?? false;
+    this.outdatedRecordStatus = this.hasPeerResumedVm ? 'written' : 'none';
     const { terms: parameters, asked } = options;
-    this.verify = parameters.verify;
+    this.verifyMode = parameters.verify;
     this.hold = parameters.isHeld ? new HoldState() : null;
     this.ladder = new ConvergenceLadder({
       maxDowntimeMs: parameters.maxDowntimeMs,
@@ -304,7 +304,7 @@ export class SourceState {
 
   enter(phase: SourcePhase, reason: string): void {
     this.phase = phase;
-    this.reason = reason;
+    this.progressText = reason;
   }
 
   finish(result: SourceResult): void {

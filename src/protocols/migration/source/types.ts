@@ -91,7 +91,7 @@ export type SourceOperation =
   | 'postcopy'
   | 'destroySource';
 
-export const NO_HANDOVER: HandoverSteps = {
+export const NO_STORAGE_HANDOVER: HandoverSteps = {
   flushes: false,
   releases: false,
   lingers: false,
@@ -99,7 +99,7 @@ export const NO_HANDOVER: HandoverSteps = {
 };
 
 /** Operations that complete without a value. */
-export type PlainOperation =
+export type VoidOperation =
   | 'flushStorage'
   | 'fence'
   | 'abortGuest'
@@ -139,7 +139,7 @@ export type SourceInput =
   | { readonly type: 'written' }
   | {
       readonly type: 'done';
-      readonly operation: PlainOperation;
+      readonly operation: VoidOperation;
       readonly outcome: Outcome<void>;
     }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
@@ -259,19 +259,19 @@ export interface SourceMigrationSpec {
    * True if the agent restarted and found that its previous process had already frozen the VM for
    * switchover.
    */
-  readonly isRestored?: boolean;
+  readonly isRestoredFrozen?: boolean;
   /**
-   * Set together with `isRestored` if the switchover that the agent's restart interrupted was a
+   * Set together with `isRestoredFrozen` if the switchover that the agent's restart interrupted was a
    * switch to post-copy.
    */
   readonly isPostcopy?: boolean;
   /**
-   * Set together with `isRestored` if the VM is known to have run at the destination, which makes
+   * Set together with `isRestoredFrozen` if the VM is known to have run at the destination, which makes
    * the VM's frozen process on this host out of date.
    */
   readonly isOutdated?: boolean;
   /** True if the agent restarted during pre-copy, and this migration continues that pre-copy. */
-  readonly isResumed?: boolean;
+  readonly isResumedPrecopy?: boolean;
 }
 
 export interface SourceOptions extends SourceMigrationSpec {
@@ -283,5 +283,5 @@ export interface SourceOptions extends SourceMigrationSpec {
    */
   readonly history?: VmHistory | null;
   /** The agent restarted, and found that the frozen VM's process no longer exists. */
-  readonly isGone?: boolean;
+  readonly isFrozenProcessGone?: boolean;
 }

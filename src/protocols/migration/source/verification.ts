@@ -6,12 +6,12 @@
 
 import type { Digests } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { checkRead, totalPageCount } from '../digest-runs.ts';
+import { checkDigestsComplete, totalPageCount } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
 import { regionIndexAt } from '../page-space.ts';
 import type { MigrationMessage } from '../types.ts';
-import { abort, abortNow } from './abort.ts';
-import { piecePageCountAt, sendBlocks } from './digest-blocks.ts';
+import { abortAndResumeVm, beginAbort } from './abort.ts';
+import { piecePageCountAt, sendDigestBlocks } from './digest-blocks.ts';
 import { freezeForSwitchover } from './freeze.ts';
 import { destroySource, destroySourceWhenIdle } from './settlement.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
@@ -29,10 +29,10 @@ const VERIFY_TIMEOUT_US = 120_000_000;
  * frozen. The destination may then have given up comparing and never answer. The source should not
  * wait long, because the VM cannot migrate back while its old process is kept here.
  */
-const VERIFY_AFTER_CUT_TIMEOUT_US = 5_000_000;
+const VERIFY_AFTER_OUTAGE_TIMEOUT_US = 5_000_000;
 
 /** One piece waits behind the one that is being sent, so that neither host idles. */
-const UNSENT_PIECES_MAX = 2;
+const UNSENT_DIGEST_PIECES_MAX = 2;
 
 /** The assumed rate at which both hosts hash memory, including first-touch page faults. */
 const COMPARED_BYTES_PER_MS = 500_000;
@@ -46,54 +46,57 @@ const COMPARISON_DOWNTIME_FRACTION = 0.5;
  * Whether the default verification fits into the downtime. Used for VMs whose memory cannot be
  * verified after the switchover.
  */
-export function mayCompareBefore({ terms: parameters, asked }: SourceMigrationSpec): boolean {
+export function mayVerifyBeforeSwitchover({
+  terms: parameters,
+  asked,
+}: SourceMigrationSpec): boolean {
   const durationMs = parameters.memoryBytes / COMPARED_BYTES_PER_MS;
-  const fits = durationMs <= parameters.maxDowntimeMs * COMPARISON_DOWNTIME_FRACTION;
-  return parameters.verify === 'after' && asked?.verify === undefined && fits;
+  const fitsDowntime = durationMs <= parameters.maxDowntimeMs * COMPARISON_DOWNTIME_FRACTION;
+  return parameters.verify === 'after' && asked?.verify === undefined && fitsDowntime;
 }
 
 export function startStrictVerification(state: SourceState): void {
   state.enter('strictVerify', 'verifying memory before the VM resumes');
-  awaitResult(state);
+  armVerifyTimeout(state);
   sendNextDigests(state);
 }
 
 export function startVerification(state: SourceState): void {
   // Skip comparing the two hosts' pages if the destination is unreachable or has restarted. It
   // would never answer, and the VM's paused process would be kept here until the timeout.
-  if (!state.linkIsUp || state.hasPeerForgotten) {
+  if (!state.linkIsUp || state.hasPeerLostDigests) {
     return onVerificationFailed(state, peerUnreachableError(state.options.to));
   }
   state.enter('verifying', 'the VM runs at the destination, verifying the transferred data');
-  awaitResult(state);
+  armVerifyTimeout(state);
   sendNextDigests(state);
 }
 
-function awaitResult(state: SourceState): void {
+function armVerifyTimeout(state: SourceState): void {
   const timeoutUs = state.wasDisconnectedAfterFreeze
-    ? VERIFY_AFTER_CUT_TIMEOUT_US
+    ? VERIFY_AFTER_OUTAGE_TIMEOUT_US
     : VERIFY_TIMEOUT_US;
   state.setTimer('verify', timeoutUs);
 }
 
-export function isComparing(state: SourceState): boolean {
+export function isVerifying(state: SourceState): boolean {
   return state.phase === 'verifying' || state.phase === 'strictVerify';
 }
 
 /** Sends what the destination has room for, and meanwhile digests the next piece. */
 export function sendNextDigests(state: SourceState): void {
   // Hashing keeps the host busy, which would delay that record, and with it the news that the VM runs.
-  if (state.phase === 'verifying' && state.outdatedRecord !== 'written') return;
-  sendBlocks(state);
-  const hasCapacity = state.unsentPieces.length < UNSENT_PIECES_MAX;
+  if (state.phase === 'verifying' && state.outdatedRecordStatus !== 'written') return;
+  sendDigestBlocks(state);
+  const hasCapacity = state.unsentDigestPieces.length < UNSENT_DIGEST_PIECES_MAX;
   if (
     state.pendingOperation !== null ||
     !hasCapacity ||
-    state.nextDigestPage >= verificationEndPage(state)
+    state.nextPageToDigest >= verificationEndPage(state)
   )
     return;
   state.pendingOperation = 'digests';
-  const firstPage = state.nextDigestPage;
+  const firstPage = state.nextPageToDigest;
   state.emit({ type: 'digests', firstPage, pageCount: piecePageCountAt(state, firstPage) });
 }
 
@@ -108,29 +111,29 @@ function verificationEndPage({ phase, regions, pageCount }: SourceState): number
 export function onDigestsComputed(
   state: SourceState,
   firstPage: number,
-  read: Outcome<Digests>,
+  digestOutcome: Outcome<Digests>,
 ): void {
   state.pendingOperation = null;
-  if (state.pendingAbort !== null) return abortNow(state);
-  if (!isComparing(state)) return destroySourceWhenIdle(state);
+  if (state.pendingAbort !== null) return abortAndResumeVm(state);
+  if (!isVerifying(state)) return destroySourceWhenIdle(state);
   const isDisk = regionIndexAt(state.regions, firstPage) > 0;
-  const outcome = checkRead(read, piecePageCountAt(state, firstPage), isDisk);
+  const outcome = checkDigestsComplete(digestOutcome, piecePageCountAt(state, firstPage), isDisk);
   if (!outcome.ok) return onVerificationFailed(state, outcome.error);
-  state.nextDigestPage = firstPage + totalPageCount(outcome.value);
-  state.unsentPieces.push([...outcome.value]);
+  state.nextPageToDigest = firstPage + totalPageCount(outcome.value);
+  state.unsentDigestPieces.push([...outcome.value]);
   sendNextDigests(state);
 }
 
 export function onVerifyResult(state: SourceState, message: VerifyResult): void {
-  if (!isComparing(state)) return;
+  if (!isVerifying(state)) return;
   const { comparedPages, differentPages, firstDifferent } = message;
   // The peer's counts must not shrink or exceed the pages sent.
-  const isSane =
+  const areCountsPlausible =
     comparedPages >= state.comparedPages &&
-    comparedPages <= state.nextBlockPage &&
+    comparedPages <= state.nextPageToSendDigest &&
     differentPages >= state.differentPages &&
     differentPages <= comparedPages;
-  if (!isSane) {
+  if (!areCountsPlausible) {
     const what = `${state.options.to} reported a verification result for pages that were not sent`;
     return onVerificationFailed(state, protocolViolation(what));
   }
@@ -148,12 +151,12 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
   if (comparedPages < verificationEndPage(state)) {
     // Restart the timeout after each partial result, because verifying a large disk takes a long
     // time.
-    awaitResult(state);
+    armVerifyTimeout(state);
     return sendNextDigests(state);
   }
   if (state.phase === 'verifying') return destroySource(state);
   if (differentPages === 0) return freezeForSwitchover(state);
-  abort(
+  beginAbort(
     state,
     new DwcpError(
       'ERR_DWCP_VERIFY_FAILED',
@@ -189,8 +192,8 @@ function logFirstDifference(state: SourceState, region: number, result: VerifyRe
 }
 
 export function onVerificationFailed(state: SourceState, error: DwcpError): void {
-  if (state.phase === 'strictVerify') return abort(state, error, true);
-  state.cutShortBy = error.message;
+  if (state.phase === 'strictVerify') return beginAbort(state, error, true);
+  state.verifyEndedEarlyReason = error.message;
   state.logDecision('unverified', error.message);
   destroySource(state);
 }

@@ -8,7 +8,7 @@ import { COLLECTION_LIMITS, type DocumentWrite } from '../../../ports/ownership/
 import { assert } from '../../../util/assert.ts';
 import { utf8Length } from '../bytes.ts';
 
-export const QUEUE_LIMITS = { calls: 4096, bytes: 16_777_216 } as const;
+export const CALL_QUEUE_LIMITS = { calls: 4096, bytes: 16_777_216 } as const;
 /** Half of the largest command that both engines accept. */
 const BATCH_BYTES_MAX = 128 << 10;
 
@@ -27,11 +27,11 @@ export interface Batch<Call> {
 
 export class CallQueue<Call extends QueuedCall> {
   /** The calls that are in no batch yet, each with its size in bytes. */
-  readonly #waiting = new Map<Call, number>();
+  readonly #bytesByWaitingCall = new Map<Call, number>();
   readonly #hasLeases: () => boolean;
   #waitingBytes = 0;
-  #sequence = 0;
-  #open: Batch<Call> | null = null;
+  #lastBatchSequence = 0;
+  #openBatch: Batch<Call> | null = null;
 
   /** A log without leases would refuse a whole batch for one guarded write. */
   constructor(hasLeases: () => boolean = () => true) {
@@ -39,7 +39,7 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   get isEmpty(): boolean {
-    return this.#open === null && this.#waiting.size === 0;
+    return this.#openBatch === null && this.#bytesByWaitingCall.size === 0;
   }
 
   /** Returns false if the queue is full. */
@@ -47,29 +47,30 @@ export class CallQueue<Call extends QueuedCall> {
     const { key = '', text } = call.write ?? {};
     const bytes = utf8Length(key) + utf8Length(text ?? '');
     const isFull =
-      this.#waiting.size >= QUEUE_LIMITS.calls || this.#waitingBytes + bytes > QUEUE_LIMITS.bytes;
+      this.#bytesByWaitingCall.size >= CALL_QUEUE_LIMITS.calls ||
+      this.#waitingBytes + bytes > CALL_QUEUE_LIMITS.bytes;
     if (isFull) return false;
-    this.#waiting.set(call, bytes);
+    this.#bytesByWaitingCall.set(call, bytes);
     this.#waitingBytes += bytes;
     return true;
   }
 
   /** Has no effect on a call that is already in a batch. */
   withdraw(call: Call): void {
-    this.#waitingBytes -= this.#waiting.get(call) ?? 0;
-    this.#waiting.delete(call);
+    this.#waitingBytes -= this.#bytesByWaitingCall.get(call) ?? 0;
+    this.#bytesByWaitingCall.delete(call);
   }
 
   /** The batch to propose. It stays the same until `close`. */
   open(): Batch<Call> {
     assert(!this.isEmpty, 'a batch has a call');
-    this.#open ??= this.#take();
-    return this.#open;
+    this.#openBatch ??= this.#take();
+    return this.#openBatch;
   }
 
   close(): void {
-    assert(this.#open !== null, 'only an open batch is closed');
-    this.#open = null;
+    assert(this.#openBatch !== null, 'only an open batch is closed');
+    this.#openBatch = null;
   }
 
   #take(): Batch<Call> {
@@ -77,9 +78,9 @@ export class CallQueue<Call extends QueuedCall> {
     const writes: DocumentWrite[] = [];
     const deferredCalls = this.#hasLeases()
       ? []
-      : [...this.#waiting.keys()].filter(({ write }) => write?.ifHeld !== undefined);
+      : [...this.#bytesByWaitingCall.keys()].filter(({ write }) => write?.ifHeld !== undefined);
     let batchBytes = 0;
-    for (const [call, bytes] of this.#waiting) {
+    for (const [call, bytes] of this.#bytesByWaitingCall) {
       if (call === deferredCalls[0]) break;
       batchBytes += bytes;
       if (batchBytes > BATCH_BYTES_MAX || writes.length === COLLECTION_LIMITS.writesPerBatch) break;
@@ -87,7 +88,7 @@ export class CallQueue<Call extends QueuedCall> {
       calls.push(call);
       if (call.write !== null) writes.push(call.write);
     }
-    this.#sequence += 1;
-    return { sequence: this.#sequence, calls, writes, deferredCalls };
+    this.#lastBatchSequence += 1;
+    return { sequence: this.#lastBatchSequence, calls, writes, deferredCalls };
   }
 }

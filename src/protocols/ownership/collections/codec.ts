@@ -13,19 +13,28 @@ import type { DocumentDraft } from '../../../ports/ownership/types.ts';
 import { type ByteReader, type ByteWriter, utf8Length } from '../bytes.ts';
 
 /** A verdict's index is its encoded byte. */
-const VERDICTS = ['written', 'conflict', 'full', 'notVouched', 'otherSeat', 'leaseLost'] as const;
-const LEASE_CHANGES = ['acquire', 'renew', 'release'] as const;
+const WRITE_VERDICTS = [
+  'written',
+  'conflict',
+  'full',
+  'notVouched',
+  'otherSeat',
+  'leaseLost',
+] as const;
+const LEASE_CHANGE_TYPES = ['acquire', 'renew', 'release'] as const;
 
-export function isGuarded({ writes }: Pick<BatchCommand, 'writes'>): boolean {
+export function hasLeaseGuard({ writes }: Pick<BatchCommand, 'writes'>): boolean {
   return writes.some(({ ifHeld }) => ifHeld !== undefined);
 }
 
 export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter {
   writer.name(batch.host).number(batch.bootCount).number(batch.sequence);
   writer.list(batch.writes, ({ key, text, ifRevision }) => {
-    writeText(writer.document(key), text).optional(ifRevision, (each) => writer.number(each));
+    writeOptionalText(writer.document(key), text).optional(ifRevision, (each) =>
+      writer.number(each),
+    );
   });
-  if (!isGuarded(batch)) return writer;
+  if (!hasLeaseGuard(batch)) return writer;
   // An older release refuses a command with trailing bytes, so it never applies a write without its guard.
   for (const { ifHeld = null } of batch.writes) {
     writer.optional(ifHeld, (each) => writer.name(each.name).number(each.token).name(each.cluster));
@@ -36,14 +45,16 @@ export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter 
 /** A batch beyond the limits is malformed, because a correct host never proposes one. */
 export function readBatch(reader: ByteReader): BatchCommand | null {
   const [host, bootCount, sequence] = [reader.name(), reader.number(), reader.number()];
-  const plain = reader.list(() => ({
+  const unguardedWrites = reader.list(() => ({
     key: reader.document(),
-    text: readText(reader),
+    text: readOptionalText(reader),
     ifRevision: reader.optional(() => reader.number()),
   }));
   const hasGuards = !reader.isWhole;
-  const writes = hasGuards ? plain.map((write) => readGuard(reader, write)) : plain;
-  if (hasGuards && !isGuarded({ writes })) return reader.markDamaged(null);
+  const writes = hasGuards
+    ? unguardedWrites.map((write) => readLeaseGuard(reader, write))
+    : unguardedWrites;
+  if (hasGuards && !hasLeaseGuard({ writes })) return reader.markDamaged(null);
   const isBounded =
     writes.length <= COLLECTION_LIMITS.writesPerBatch && writes.every(isWithinLimits);
   return isBounded
@@ -51,7 +62,7 @@ export function readBatch(reader: ByteReader): BatchCommand | null {
     : reader.markDamaged(null);
 }
 
-function readGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
+function readLeaseGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
   if (!reader.flag()) return write;
   return {
     ...write,
@@ -67,7 +78,7 @@ function isWithinLimits({ key, text }: DocumentWrite): boolean {
 export function writeLeaseCommand(writer: ByteWriter, command: LeaseCommand): ByteWriter {
   writer.name(command.host).number(command.bootCount).number(command.sequence);
   return writer.list(command.changes, (change) => {
-    writer.byte(LEASE_CHANGES.indexOf(change.type)).name(change.name);
+    writer.byte(LEASE_CHANGE_TYPES.indexOf(change.type)).name(change.name);
     if (change.type === 'acquire') writer.number(change.ttlMs).number(change.ifRevision);
     if (change.type === 'renew') writer.number(change.token);
   });
@@ -84,7 +95,7 @@ export function readLeaseCommand(reader: ByteReader): LeaseCommand | null {
 
 function readLeaseChange(reader: ByteReader): LeaseChange {
   const [type, name] = [
-    LEASE_CHANGES[reader.byte()] ?? reader.markDamaged('release'),
+    LEASE_CHANGE_TYPES[reader.byte()] ?? reader.markDamaged('release'),
     reader.name(),
   ];
   if (type === 'release') return { type, name };
@@ -96,7 +107,7 @@ function readLeaseChange(reader: ByteReader): LeaseChange {
 export function writeReceipt(writer: ByteWriter, receipt: BatchReceipt): void {
   writer.number(receipt.bootCount).number(receipt.sequence);
   writer.list(receipt.results, ({ verdict, revision }) => {
-    writer.byte(VERDICTS.indexOf(verdict)).number(revision);
+    writer.byte(WRITE_VERDICTS.indexOf(verdict)).number(revision);
   });
 }
 
@@ -105,26 +116,26 @@ export function readReceipt(reader: ByteReader): BatchReceipt {
     bootCount: reader.number(),
     sequence: reader.number(),
     results: reader.list(() => ({
-      verdict: VERDICTS[reader.byte()] ?? reader.markDamaged('full'),
+      verdict: WRITE_VERDICTS[reader.byte()] ?? reader.markDamaged('full'),
       revision: reader.number(),
     })),
   };
 }
 
 /** Unlike a draft of dwcp's own documents, this one has a key that may be longer than a name. */
-export function writeLongDraft(writer: ByteWriter, draft: DocumentDraft): void {
-  writeText(writer.name(draft.host).document(draft.key).number(draft.revision), draft.text);
+export function writeLongKeyDraft(writer: ByteWriter, draft: DocumentDraft): void {
+  writeOptionalText(writer.name(draft.host).document(draft.key).number(draft.revision), draft.text);
 }
 
-export function readLongDraft(reader: ByteReader): DocumentDraft {
+export function readLongKeyDraft(reader: ByteReader): DocumentDraft {
   const [host, key, revision] = [reader.name(), reader.document(), reader.number()];
-  return { host, key, revision, text: readText(reader) };
+  return { host, key, revision, text: readOptionalText(reader) };
 }
 
-function writeText(writer: ByteWriter, text: string | null): ByteWriter {
+function writeOptionalText(writer: ByteWriter, text: string | null): ByteWriter {
   return writer.optional(text, (each) => writer.document(each));
 }
 
-function readText(reader: ByteReader): string | null {
+function readOptionalText(reader: ByteReader): string | null {
   return reader.optional(() => reader.document());
 }

@@ -12,7 +12,7 @@ import {
   type LeaseCommand,
   type LeaseId,
   type LeaseRecord,
-  RECOVERY_GAP,
+  RECOVERY_REVISION_GAP,
 } from '../../../ports/ownership/collections.ts';
 import type { ByteReader, ByteWriter } from '../bytes.ts';
 
@@ -24,7 +24,7 @@ export interface LeaseContext {
 
 export class Leases {
   readonly #cluster: LeaseContext;
-  #byName = new Map<string, LeaseRecord>();
+  #leasesByName = new Map<string, LeaseRecord>();
   #lastRevision = 0;
 
   constructor(cluster: LeaseContext) {
@@ -33,7 +33,7 @@ export class Leases {
 
   /** The same object until the lease changes. */
   get(name: string): LeaseRecord | null {
-    return this.#byName.get(name) ?? null;
+    return this.#leasesByName.get(name) ?? null;
   }
 
   holderOf(name: string): string | null {
@@ -46,7 +46,7 @@ export class Leases {
   }
 
   hasCapacityFor(name: string): boolean {
-    const fits = this.#byName.has(name) || this.#byName.size < LEASE_LIMITS.leases;
+    const fits = this.#leasesByName.has(name) || this.#leasesByName.size < LEASE_LIMITS.leases;
     return fits || this.#firstRevokedName() !== undefined;
   }
 
@@ -55,55 +55,55 @@ export class Leases {
   }
 
   /** Ends the terms of these hosts. The records stay, so that candidates still wait their time. */
-  revoke(isGone: (host: string) => boolean): void {
-    for (const [name, lease] of this.#byName) {
-      if (lease.host !== null && isGone(lease.host))
-        this.#byName.set(name, { ...lease, host: null });
+  revoke(isHostGone: (host: string) => boolean): void {
+    for (const [name, lease] of this.#leasesByName) {
+      if (lease.host !== null && isHostGone(lease.host))
+        this.#leasesByName.set(name, { ...lease, host: null });
     }
   }
 
   /** For a forced recovery: the lost log may have had later terms, and later renewals. */
   renumber(): void {
-    if (this.#lastRevision > 0) this.#lastRevision += RECOVERY_GAP;
-    for (const [name, lease] of this.#byName) {
-      this.#byName.set(name, { ...lease, host: null, revision: this.#nextRevision() });
+    if (this.#lastRevision > 0) this.#lastRevision += RECOVERY_REVISION_GAP;
+    for (const [name, lease] of this.#leasesByName) {
+      this.#leasesByName.set(name, { ...lease, host: null, revision: this.#nextRevision() });
     }
   }
 
   #change({ host, sequence }: LeaseCommand, change: LeaseChange): void {
     const { name } = change;
     const lease = this.get(name);
-    const isOwn = lease?.host === host;
+    const isHolder = lease?.host === host;
     // A repeated or overtaken command must not end the term that a later one began.
-    if (isOwn && sequence <= lease.sequence) return;
+    if (isHolder && sequence <= lease.sequence) return;
     if (change.type === 'release') {
-      if (isOwn) this.#byName.delete(name);
+      if (isHolder) this.#leasesByName.delete(name);
     } else if (change.type === 'renew') {
-      if (!isOwn || lease.token !== change.token) return;
-      this.#byName.set(name, { ...lease, sequence, revision: this.#nextRevision() });
+      if (!isHolder || lease.token !== change.token) return;
+      this.#leasesByName.set(name, { ...lease, sequence, revision: this.#nextRevision() });
     } else if (
-      lease === null ? this.#ensureCapacity() : isOwn || lease.revision === change.ifRevision
+      lease === null ? this.#ensureCapacity() : isHolder || lease.revision === change.ifRevision
     ) {
       const token = this.#nextRevision();
-      this.#byName.set(name, { host, token, revision: token, sequence, ttlMs: change.ttlMs });
+      this.#leasesByName.set(name, { host, token, revision: token, sequence, ttlMs: change.ttlMs });
     }
   }
 
   /** A revoked lease for which no host is a candidate would otherwise keep its place forever. */
   #ensureCapacity(): boolean {
-    if (this.#byName.size < LEASE_LIMITS.leases) return true;
-    const revoked = this.#firstRevokedName();
-    return revoked !== undefined && this.#byName.delete(revoked);
+    if (this.#leasesByName.size < LEASE_LIMITS.leases) return true;
+    const revokedName = this.#firstRevokedName();
+    return revokedName !== undefined && this.#leasesByName.delete(revokedName);
   }
 
   #firstRevokedName(): string | undefined {
-    for (const [name, { host }] of this.#byName) if (host === null) return name;
+    for (const [name, { host }] of this.#leasesByName) if (host === null) return name;
     return undefined;
   }
 
   #nextRevision(): number {
     // Even before the first lease, a log that a recovery replaced may have used tokens.
-    this.#lastRevision ||= this.#cluster.recoveries() * RECOVERY_GAP;
+    this.#lastRevision ||= this.#cluster.recoveries() * RECOVERY_REVISION_GAP;
     this.#lastRevision += 1;
     return this.#lastRevision;
   }
@@ -111,7 +111,7 @@ export class Leases {
   /** The map's order follows from the log, so it is the same on every replica. */
   write(writer: ByteWriter): void {
     writer.number(this.#lastRevision);
-    writer.list([...this.#byName], ([name, { host, token, revision, sequence, ttlMs }]) => {
+    writer.list([...this.#leasesByName], ([name, { host, token, revision, sequence, ttlMs }]) => {
       writer.name(name).optional(host, (each) => writer.name(each));
       writer.number(token).number(revision).number(sequence).number(ttlMs);
     });
@@ -120,11 +120,13 @@ export class Leases {
   /** `reader` is null for a snapshot without leases. */
   read(reader: ByteReader | null): void {
     this.#lastRevision = reader?.number() ?? 0;
-    this.#byName = new Map(reader?.list(() => [reader.name(), readRecord(reader)] as const));
+    this.#leasesByName = new Map(
+      reader?.list(() => [reader.name(), readLeaseRecord(reader)] as const),
+    );
   }
 }
 
-function readRecord(reader: ByteReader): LeaseRecord {
+function readLeaseRecord(reader: ByteReader): LeaseRecord {
   return {
     host: reader.optional(() => reader.name()),
     token: reader.number(),

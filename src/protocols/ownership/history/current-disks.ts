@@ -25,7 +25,7 @@ export interface DeclaredDisks {
   readonly areCurrent: boolean;
 }
 
-export interface TrackedDisk {
+export interface DeclaredDiskImage {
   /** The name of the disk's file in the VM's definition. */
   readonly declaredFile: string;
   readonly image: CurrentImage;
@@ -36,19 +36,20 @@ export type CurrentDisks =
    * `followed` lists the disks that have moved since the VM was defined. All other files in the
    * VM's definition are still current.
    */
-  | { readonly type: 'known'; readonly followed: readonly TrackedDisk[] }
+  | { readonly type: 'known'; readonly followed: readonly DeclaredDiskImage[] }
   /** `host` has newer images, but has not reported their file names. */
   | { readonly type: 'unreported'; readonly host: string }
   /**
    * The VM wrote to `image`, which its definition does not account for. That image may have
    * replaced the definition's `declaredFile`.
    */
-  | ({ readonly type: 'unmatched' } & TrackedDisk);
+  | ({ readonly type: 'unmatched' } & DeclaredDiskImage);
 
 export function currentDisks(declared: DeclaredDisks, history: VmHistory | null): CurrentDisks {
   const files = [...declared.sharedFiles, ...declared.localFiles];
-  const isOverruled = declared.areCurrent && declared.revision >= (history?.revision ?? 0);
-  if (history === null || isOverruled || files.length === 0) return { type: 'known', followed: [] };
+  const isHistoryOverruled = declared.areCurrent && declared.revision >= (history?.revision ?? 0);
+  if (history === null || isHistoryOverruled || files.length === 0)
+    return { type: 'known', followed: [] };
   const { images, unreportedOn } = history;
   if (unreportedOn !== null) return { type: 'unreported', host: unreportedOn };
   const imageOf = (file: string): CurrentImage | undefined =>
@@ -57,14 +58,15 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
   const undeclaredImages = images.filter(
     (image) => image.drive !== null && !declared.topFiles.some((file) => imageOf(file) === image),
   );
-  const followed: TrackedDisk[] = [];
+  const followed: DeclaredDiskImage[] = [];
   for (const declaredFile of files) {
     const image = imageOf(declaredFile);
     if (image === undefined) {
-      const suspect = undeclaredImages.find((other) =>
-        maySucceed(other, declaredFile, declared, history),
+      const possibleSuccessor = undeclaredImages.find((other) =>
+        mayBeNewerVersionOf(other, declaredFile, declared, history),
       );
-      if (suspect !== undefined) return { type: 'unmatched', declaredFile, image: suspect };
+      if (possibleSuccessor !== undefined)
+        return { type: 'unmatched', declaredFile, image: possibleSuccessor };
     } else if (!isAsDeclared(image, declaredFile, declared)) {
       followed.push({ declaredFile, image });
     }
@@ -95,7 +97,7 @@ function isAsDeclared(
  * the VM's definition may spell the path differently, or the disk may have moved before the log
  * tracked images.
  */
-function maySucceed(
+function mayBeNewerVersionOf(
   image: CurrentImage,
   file: string,
   { sharedFiles, topFiles, revision }: DeclaredDisks,

@@ -12,7 +12,7 @@ import type {
 import type { OwnershipRefusal, VmOwnership } from '../../../ports/ownership/types.ts';
 import { type ByteReader, ByteWriter } from '../bytes.ts';
 import { readHistory, writeHistory } from './codec.ts';
-import { isReported, mergeReportedImages } from './images.ts';
+import { isReportRedundant, mergeReportedImages } from './images.ts';
 
 /**
  * Limits on the VM histories. They keep log snapshots small, since each snapshot contains every
@@ -23,23 +23,23 @@ export interface HistoryLimits {
    * The number of histories kept for VMs that are neither running nor defined. The oldest are
    * dropped.
    */
-  readonly unusedMax: number;
-  readonly vmImagesSizeMax: number;
-  readonly imagesSizeMax: number;
+  readonly unusedHistoriesMax: number;
+  readonly imageCharsPerVmMax: number;
+  readonly totalImageCharsMax: number;
 }
 
 const HISTORY_LIMITS: HistoryLimits = {
-  unusedMax: 1024,
-  vmImagesSizeMax: 32 << 10,
-  imagesSizeMax: 8 << 20,
+  unusedHistoriesMax: 1024,
+  imageCharsPerVmMax: 32 << 10,
+  totalImageCharsMax: 8 << 20,
 };
 /**
  * A fixed size added for each file or drive name, so that the size limits also bound the number of
  * empty names.
  */
-const NAME_OVERHEAD = 16;
+const NAME_OVERHEAD_CHARS = 16;
 
-const NO_HISTORY: VmHistory = {
+const EMPTY_HISTORY: VmHistory = {
   lastEpoch: 0,
   lastOwner: '',
   migratedFrom: null,
@@ -53,32 +53,32 @@ const NO_HISTORY: VmHistory = {
 };
 
 export class VmHistories {
-  readonly #isInUse: (vm: string) => boolean;
+  readonly #isVmInUse: (vm: string) => boolean;
   readonly #limits: HistoryLimits;
   /**
    * The histories, ordered by each VM's last change of owner. That order is the same on every
    * replica.
    */
-  #byVm = new Map<string, VmHistory>();
+  #historyByVm = new Map<string, VmHistory>();
   #lastRevision = 0;
-  #imagesSize = 0;
+  #totalImageChars = 0;
 
   /** `isInUse` tells whether the VM has an owner or a definition. */
   constructor(isInUse: (vm: string) => boolean, limits: HistoryLimits = HISTORY_LIMITS) {
-    this.#isInUse = isInUse;
+    this.#isVmInUse = isInUse;
     this.#limits = limits;
   }
 
   get(vm: string): VmHistory | null {
-    return this.#byVm.get(vm) ?? null;
+    return this.#historyByVm.get(vm) ?? null;
   }
 
   /** Updates a VM's history when the VM gets a new owner or a new ownership epoch. */
   onOwnerChanged({ vm, owner, epoch, by }: VmOwnership): void {
-    const before = this.get(vm) ?? NO_HISTORY;
+    const before = this.get(vm) ?? EMPTY_HISTORY;
     const hasCopiedDisks = by.type === 'migrated' && by.migrationId === before.copyingMigration;
-    this.#byVm.delete(vm);
-    this.#byVm.set(vm, {
+    this.#historyByVm.delete(vm);
+    this.#historyByVm.set(vm, {
       ...before,
       lastEpoch: epoch,
       lastOwner: owner,
@@ -97,16 +97,16 @@ export class VmHistories {
 
   /** A forced recovery gave the VM a new epoch, without stopping it or taking it from a host. */
   onRecovered({ vm, owner, epoch }: VmOwnership): void {
-    const before = this.get(vm) ?? NO_HISTORY;
-    const ended = { migratedFrom: null, claimedFrom: null, copyingMigration: null };
-    this.#byVm.set(vm, { ...before, ...ended, lastEpoch: epoch, lastOwner: owner });
+    const before = this.get(vm) ?? EMPTY_HISTORY;
+    const clearedFields = { migratedFrom: null, claimedFrom: null, copyingMigration: null };
+    this.#historyByVm.set(vm, { ...before, ...clearedFields, lastEpoch: epoch, lastOwner: owner });
   }
 
   onVmStopped(): void {
-    const unused = [...this.#byVm].filter(([vm]) => !this.#isInUse(vm));
-    for (const [vm, { images }] of unused.slice(0, -this.#limits.unusedMax)) {
-      this.#byVm.delete(vm);
-      this.#imagesSize -= sizeOf(images);
+    const unusedHistories = [...this.#historyByVm].filter(([vm]) => !this.#isVmInUse(vm));
+    for (const [vm, { images }] of unusedHistories.slice(0, -this.#limits.unusedHistoriesMax)) {
+      this.#historyByVm.delete(vm);
+      this.#totalImageChars -= imageCharsOf(images);
     }
   }
 
@@ -127,22 +127,22 @@ export class VmHistories {
     if (history === null) return 'unknownVm';
     if (history.lastEpoch !== epoch) return 'otherEpoch';
     if (history.lastOwner !== host) return 'otherOwner';
-    if (isReported(history, report) && history.unreportedOn === null) return null;
+    if (isReportRedundant(history, report) && history.unreportedOn === null) return null;
     const revision = ++this.#lastRevision;
     const images = mergeReportedImages(history, report, revision);
-    const size = this.#imagesSize - sizeOf(history.images) + sizeOf(images);
-    const { vmImagesSizeMax, imagesSizeMax } = this.#limits;
-    if (sizeOf(images) > vmImagesSizeMax || size > imagesSizeMax) {
+    const size = this.#totalImageChars - imageCharsOf(history.images) + imageCharsOf(images);
+    const { imageCharsPerVmMax, totalImageCharsMax } = this.#limits;
+    if (imageCharsOf(images) > imageCharsPerVmMax || size > totalImageCharsMax) {
       this.#change(vm, { ranEpoch: epoch, unreportedOn: host, revision });
       return 'full';
     }
-    this.#imagesSize = size;
+    this.#totalImageChars = size;
     this.#change(vm, { ranEpoch: epoch, images, isSameRun: true, unreportedOn: null, revision });
     return null;
   }
 
   onHostStarted(host: string): void {
-    for (const [vm, { claimedFrom }] of this.#byVm) {
+    for (const [vm, { claimedFrom }] of this.#historyByVm) {
       if (claimedFrom === host) this.#change(vm, { claimedFrom: null });
     }
   }
@@ -152,20 +152,20 @@ export class VmHistories {
    * migrated away from `host` and has not yet been reported as running on its new owner.
    */
   vmsWithLastCopyOn(host: string, isOwned: (vm: string) => boolean): readonly string[] {
-    return [...this.#byVm].flatMap(([vm, history]) => {
+    return [...this.#historyByVm].flatMap(([vm, history]) => {
       const { images, unreportedOn, migratedFrom, ranEpoch, lastEpoch } = history;
       const hasDisks =
         unreportedOn === host ||
         images.some((image) => image.drive !== null && image.host === host);
       const hasFrozenCopy = migratedFrom === host && ranEpoch < lastEpoch && isOwned(vm);
-      return (hasDisks && this.#isInUse(vm)) || hasFrozenCopy ? vm : [];
+      return (hasDisks && this.#isVmInUse(vm)) || hasFrozenCopy ? vm : [];
     });
   }
 
   write(writer: ByteWriter): void {
     writer.number(this.#lastRevision);
-    writer.list([...this.#byVm], ([vm, history]) =>
-      writer.appendWithoutCopy(encodeCached(vm, history)),
+    writer.list([...this.#historyByVm], ([vm, history]) =>
+      writer.appendWithoutCopy(encodeHistoryCached(vm, history)),
     );
   }
 
@@ -176,41 +176,42 @@ export class VmHistories {
   read(reader: ByteReader): void {
     const isAbsent = reader.isWhole;
     this.#lastRevision = isAbsent ? 0 : reader.number();
-    this.#byVm = new Map(isAbsent ? [] : reader.list(() => readEntry(reader)));
-    this.#imagesSize = 0;
-    for (const { images } of this.#byVm.values()) this.#imagesSize += sizeOf(images);
+    this.#historyByVm = new Map(isAbsent ? [] : reader.list(() => readHistoryEntry(reader)));
+    this.#totalImageChars = 0;
+    for (const { images } of this.#historyByVm.values())
+      this.#totalImageChars += imageCharsOf(images);
   }
 
   #change(vm: string, change: Partial<VmHistory>): void {
     const history = this.get(vm);
-    if (history !== null) this.#byVm.set(vm, { ...history, ...change });
+    if (history !== null) this.#historyByVm.set(vm, { ...history, ...change });
   }
 }
 
 /** A history never changes and belongs to one VM, so it is encoded once for all snapshots. */
-const encodedCache = new WeakMap<VmHistory, Uint8Array>();
+const historyEncodingCache = new WeakMap<VmHistory, Uint8Array>();
 
-function encodeCached(vm: string, history: VmHistory): Uint8Array {
-  const cachedEncoding = encodedCache.get(history);
+function encodeHistoryCached(vm: string, history: VmHistory): Uint8Array {
+  const cachedEncoding = historyEncodingCache.get(history);
   if (cachedEncoding !== undefined) return cachedEncoding;
   const writer = new ByteWriter().name(vm);
   writeHistory(writer, history);
   const bytes = writer.finish();
-  encodedCache.set(history, bytes);
+  historyEncodingCache.set(history, bytes);
   return bytes;
 }
 
-function readEntry(reader: ByteReader): readonly [string, VmHistory] {
+function readHistoryEntry(reader: ByteReader): readonly [string, VmHistory] {
   const [entry, bytes] = reader.withBytes(() => [reader.name(), readHistory(reader)] as const);
-  encodedCache.set(entry[1], bytes);
+  historyEncodingCache.set(entry[1], bytes);
   return entry;
 }
 
-function sizeOf(images: readonly CurrentImage[]): number {
+function imageCharsOf(images: readonly CurrentImage[]): number {
   let size = 0;
   for (const { drive, file, format, formerFiles } of images) {
-    size += 3 * NAME_OVERHEAD + (drive?.length ?? 0) + file.length + format.length;
-    for (const { length } of formerFiles) size += NAME_OVERHEAD + length;
+    size += 3 * NAME_OVERHEAD_CHARS + (drive?.length ?? 0) + file.length + format.length;
+    for (const { length } of formerFiles) size += NAME_OVERHEAD_CHARS + length;
   }
   return size;
 }

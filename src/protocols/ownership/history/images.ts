@@ -12,7 +12,7 @@ import type {
  * dropped.
  */
 const FORMER_FILES_KEPT = { newest: 8, oldest: 8 };
-const DETACHED_MAX = 16;
+const DETACHED_IMAGES_MAX = 16;
 
 /**
  * Merges an owner's report of its VM's open images into the images known so far. A disk whose file
@@ -24,29 +24,33 @@ export function mergeReportedImages(
   revision: number,
 ): readonly CurrentImage[] {
   const { isSameRun } = history;
-  const unmatched = new Set(history.images);
-  const attached = images.map((open) => {
+  const unmatchedImages = new Set(history.images);
+  const attachedImages = images.map((openImage) => {
     const before =
-      history.images.find((known) => isSameRun && known.drive === open.drive) ??
-      history.images.find((known) => isSameDisk(known, open));
-    if (before !== undefined) unmatched.delete(before);
-    const current = updatedImage(before, open, open.isShared ? null : host);
+      history.images.find((knownImage) => isSameRun && knownImage.drive === openImage.drive) ??
+      history.images.find((knownImage) => isSameDisk(knownImage, openImage));
+    if (before !== undefined) unmatchedImages.delete(before);
+    const current = updatedImage(before, openImage, openImage.isShared ? null : host);
     // A disk with an unchanged file name on another host counts as a new copy only if the migration
     // copied disks, which `unreportedOn` records.
     const isCopy =
       history.unreportedOn !== null && current.host !== null && current.host !== before?.host;
-    const hasMoved = isSameRun && before !== undefined && (before.file !== open.file || isCopy);
+    const hasMoved =
+      isSameRun && before !== undefined && (before.file !== openImage.file || isCopy);
     return hasMoved ? { ...current, movedAt: revision } : current;
   });
-  const isWorthKeeping = (known: CurrentImage): boolean =>
-    (known.formerFiles.length > 0 || known.movedAt > 0) &&
-    !images.some((open) => isSameDisk(known, open));
-  const detached = [...unmatched].filter(isWorthKeeping).slice(0, DETACHED_MAX);
-  return [...attached, ...detached.map((known) => ({ ...known, drive: null }))];
+  const isWorthKeeping = (knownImage: CurrentImage): boolean =>
+    (knownImage.formerFiles.length > 0 || knownImage.movedAt > 0) &&
+    !images.some((openImage) => isSameDisk(knownImage, openImage));
+  const detachedImages = [...unmatchedImages].filter(isWorthKeeping).slice(0, DETACHED_IMAGES_MAX);
+  return [
+    ...attachedImages,
+    ...detachedImages.map((knownImage) => ({ ...knownImage, drive: null })),
+  ];
 }
 
 /** True if the report adds nothing to the history. */
-export function isReported(history: VmHistory, report: RunReportCommand): boolean {
+export function isReportRedundant(history: VmHistory, report: RunReportCommand): boolean {
   if (history.ranEpoch !== report.epoch) return false;
   const next = mergeReportedImages(history, report, history.revision + 1);
   return (
@@ -54,8 +58,12 @@ export function isReported(history: VmHistory, report: RunReportCommand): boolea
   );
 }
 
-function isSameDisk({ file, formerFiles }: CurrentImage, open: OpenImage): boolean {
-  return file === open.file || open.backingFiles.includes(file) || formerFiles.includes(open.file);
+function isSameDisk({ file, formerFiles }: CurrentImage, openImage: OpenImage): boolean {
+  return (
+    file === openImage.file ||
+    openImage.backingFiles.includes(file) ||
+    formerFiles.includes(openImage.file)
+  );
 }
 
 function updatedImage(
@@ -66,8 +74,8 @@ function updatedImage(
   if (before === undefined) {
     return { drive, file, format, host, formerFiles: trimFormerFiles(backingFiles), movedAt: 0 };
   }
-  const former = new Set([before.file, ...before.formerFiles]);
-  const all = [...backingFiles.filter((backing) => !former.has(backing)), ...former];
+  const knownFiles = new Set([before.file, ...before.formerFiles]);
+  const all = [...backingFiles.filter((backing) => !knownFiles.has(backing)), ...knownFiles];
   const formerFiles = before.file === file ? before.formerFiles : trimFormerFiles(all, file);
   return { ...before, drive, file, format, host, formerFiles };
 }

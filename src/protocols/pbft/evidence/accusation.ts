@@ -4,8 +4,8 @@ import { isEqual } from '../../../util/equal-bytes.ts';
 import { signatureCheckOf } from '../certificate.ts';
 import { primaryOf } from '../primary.ts';
 import type { PbftState } from '../state.ts';
-import { voteStatement } from '../statement.ts';
-import type { Body, MemberId, Signed, StatementMessage, Vote } from '../types.ts';
+import { encodeVoteStatement } from '../statement.ts';
+import type { MemberId, SignedStatement, StatementBody, StatementMessage, Vote } from '../types.ts';
 import { leaveView } from '../views/view-change.ts';
 import { type EvidenceContext, evaluateProof } from './evidence.ts';
 
@@ -14,31 +14,31 @@ import { type EvidenceContext, evaluateProof } from './evidence.ts';
  * broadcasts them. The caller must already have verified every signature, including nested ones,
  * and lists those that failed in `forged`.
  */
-export function accuse(
+export function convictIfProven(
   state: PbftState,
-  proof: readonly Signed[],
-  forged: readonly Signed[] = [],
+  proof: readonly SignedStatement[],
+  forged: readonly SignedStatement[] = [],
 ): void {
   const context: EvidenceContext = {
     nullDigest: state.nullDigest,
-    isSigned: ({ statement, signature }) =>
+    isSignatureValid: ({ statement, signature }) =>
       !forged.some(
         (each) => isEqual(each.signature, signature) && isEqual(each.statement, statement),
       ),
-    ...state.rules,
+    ...state.validationParameters,
   };
   const conviction = evaluateProof(context, proof);
   if (conviction === null) return;
   const { accused, offence } = conviction;
-  const name = `${accused} ${offence}`;
-  if (state.reportedOffences.has(name)) return;
-  state.reportedOffences.add(name);
+  const offenceKey = `${accused} ${offence}`;
+  if (state.reportedOffences.has(offenceKey)) return;
+  state.reportedOffences.add(offenceKey);
   state.emit({ type: 'convicted', conviction });
   // Broadcast the proof, because the faulty replica may have shown the others only one half of it.
   for (const signed of proof) {
     state.sendToOthers({ type: 'said', signed, batch: null, proposalSignature: null });
   }
-  if (state.active && accused === state.primary) {
+  if (state.isViewActive && accused === state.primary) {
     leaveView(state, state.view + 1, `its primary is proven faulty: ${offence}`);
   }
 }
@@ -51,41 +51,46 @@ export function accuse(
 export function checkForConflictingProposal(
   state: PbftState,
   from: MemberId,
-  body: Body,
+  body: StatementBody,
   { signed, proposalSignature }: StatementMessage,
 ): void {
   if (body.type !== 'prePrepare' && body.type !== 'prepare') return;
   const { vote } = body;
   const member = primaryOf(vote.view, state.members);
-  const claim =
+  const proposal =
     body.type === 'prePrepare'
       ? signed
-      : attributedStatement(state, member, vote, proposalSignature);
-  if (claim === null || member === state.self) return;
-  const { newView, order, view } = state;
-  const ordered = vote.view === view ? order?.digests.get(vote.sequence) : undefined;
-  const isDisorderly = ordered !== undefined && ordered !== vote.digest;
-  const others = [
-    state.equivocationDetector.findConflictingProposal(vote, claim),
-    isDisorderly ? newView : null,
+      : attributedPrePrepare(state, member, vote, proposalSignature);
+  if (proposal === null || member === state.self) return;
+  const { newView, newViewOrder, view } = state;
+  const carriedOverDigest =
+    vote.view === view ? newViewOrder?.digests.get(vote.sequence) : undefined;
+  const contradictsNewView = carriedOverDigest !== undefined && carriedOverDigest !== vote.digest;
+  const conflictingStatements = [
+    state.equivocationDetector.findConflictingProposal(vote, proposal),
+    contradictsNewView ? newView : null,
   ].filter((other) => other !== null);
-  for (const other of others) {
-    const ofClaim = signatureCheckOf(member, claim);
-    state.verifier.verify(from, [signatureCheckOf(member, other), ofClaim], (forged) => {
-      if (forged.length === 0) accuse(state, [other, claim]);
+  for (const other of conflictingStatements) {
+    const proposalCheck = signatureCheckOf(member, proposal);
+    state.verifier.verify(from, [signatureCheckOf(member, other), proposalCheck], (forged) => {
+      if (forged.length === 0) convictIfProven(state, [other, proposal]);
       // The proposal that we had stored was forged. Replace it with this genuine one, so that a
       // later conflicting proposal can still be proven.
-      else if (!forged.includes(ofClaim)) state.equivocationDetector.replaceProposal(vote, claim);
+      else if (!forged.includes(proposalCheck))
+        state.equivocationDetector.replaceProposal(vote, proposal);
     });
   }
 }
 
-function attributedStatement(
+function attributedPrePrepare(
   state: PbftState,
   member: MemberId,
   vote: Vote,
   signature: Uint8Array | null,
-): Signed | null {
+): SignedStatement | null {
   if (signature === null) return null;
-  return { statement: voteStatement(state.rules.domain, member, 'prePrepare', vote), signature };
+  return {
+    statement: encodeVoteStatement(state.validationParameters.domain, member, 'prePrepare', vote),
+    signature,
+  };
 }

@@ -5,11 +5,15 @@
 
 import type { Slot } from '../slots.ts';
 import type { PbftState } from '../state.ts';
-import { voteStatement } from '../statement.ts';
-import type { Body, Signed } from '../types.ts';
+import { encodeVoteStatement } from '../statement.ts';
+import type { SignedStatement, StatementBody } from '../types.ts';
 import { isContradiction } from './evidence.ts';
 
-export function broadcastIfConflicting(state: PbftState, body: Body, signed: Signed): void {
+export function broadcastIfConflicting(
+  state: PbftState,
+  body: StatementBody,
+  signed: SignedStatement,
+): void {
   if (body.type !== 'prepare' && body.type !== 'commit') return;
   const accepted = state.slots.find(body.vote.sequence)?.accepted ?? null;
   if (accepted !== null && isContradiction(accepted.vote, body.vote))
@@ -29,12 +33,12 @@ export function broadcastConflictingVotes(
   for (const [type, votes] of [['prepare', prepares] as const, ['commit', commits] as const]) {
     for (const [member, { vote, signature }] of votes) {
       if (member === state.self || !isContradiction(accepted.vote, vote)) continue;
-      const statement = voteStatement(state.rules.domain, member, type, vote);
+      const statement = encodeVoteStatement(state.validationParameters.domain, member, type, vote);
       broadcastSigned(state, { statement, signature });
     }
   }
 }
 
-function broadcastSigned(state: PbftState, signed: Signed): void {
+function broadcastSigned(state: PbftState, signed: SignedStatement): void {
   state.sendToOthers({ type: 'said', signed, batch: null, proposalSignature: null });
 }

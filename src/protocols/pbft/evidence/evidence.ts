@@ -18,12 +18,20 @@ import {
   type ValidationParameters,
 } from '../certificate.ts';
 import { decodeStatement } from '../statement.ts';
-import type { Body, Conviction, Digest, Offence, Signed, Vote, VoteType } from '../types.ts';
+import type {
+  Conviction,
+  Digest,
+  Offence,
+  SignedStatement,
+  StatementBody,
+  Vote,
+  VoteType,
+} from '../types.ts';
 import { computeNewViewOrder } from '../views/new-view-order.ts';
 
 export interface EvidenceContext extends ValidationParameters {
   readonly nullDigest: Digest;
-  readonly isSigned: (check: SignatureCheck) => boolean;
+  readonly isSignatureValid: (check: SignatureCheck) => boolean;
 }
 
 const EQUIVOCATION_OFFENCES: Readonly<Record<VoteType, Offence>> = {
@@ -36,41 +44,54 @@ const EQUIVOCATION_OFFENCES: Readonly<Record<VoteType, Offence>> = {
 /** Returns null if the statements do not prove any replica faulty. */
 export function evaluateProof(
   context: EvidenceContext,
-  proof: readonly Signed[],
+  proof: readonly SignedStatement[],
 ): Conviction | null {
   const statements = proof.map(({ statement }) => decodeStatement(context.domain, statement));
   const [first, second = null] = statements;
   if (!first || statements.includes(null) || proof.length > 2) return null;
   const accused = first.member;
   if (accused > context.members || (second !== null && second.member !== accused)) return null;
-  if (!proof.every((signed) => context.isSigned({ member: accused, ...signed }))) return null;
+  if (!proof.every((signed) => context.isSignatureValid({ member: accused, ...signed })))
+    return null;
   const offence =
     second === null
-      ? offenceOf(context, accused, first.body)
+      ? singleStatementOffence(context, accused, first.body)
       : offenceBetween(context, first.body, second.body);
   return offence === null ? null : { accused, offence, proof };
 }
 
-function offenceOf(context: EvidenceContext, member: number, body: Body): Offence | null {
+function singleStatementOffence(
+  context: EvidenceContext,
+  member: number,
+  body: StatementBody,
+): Offence | null {
   if (body.type !== 'viewChange' && body.type !== 'newView') return null;
   const isHonest =
     isValidStatement(member, body, context) &&
-    nestedSignatureChecks(body, context).every(context.isSigned);
+    nestedSignatureChecks(body, context).every(context.isSignatureValid);
   if (isHonest) return null;
   return body.type === 'newView' ? 'invalid new view' : 'invalid view change';
 }
 
-function offenceBetween(context: EvidenceContext, a: Body, b: Body): Offence | null {
+function offenceBetween(
+  context: EvidenceContext,
+  a: StatementBody,
+  b: StatementBody,
+): Offence | null {
   if ('vote' in a && 'vote' in b) {
     if (!isContradiction(a.vote, b.vote)) return null;
     // A correct replica commits only the batch that it accepted, so votes of different types must
     // agree too. Checkpoints use view 0, so they never conflict with other types.
     return a.type === b.type ? EQUIVOCATION_OFFENCES[a.type] : 'two votes';
   }
-  return offenceAgainst(context, a, b) ?? offenceAgainst(context, b, a);
+  return offenceAgainstViewMessage(context, a, b) ?? offenceAgainstViewMessage(context, b, a);
 }
 
-function offenceAgainst(context: EvidenceContext, a: Body, b: Body): Offence | null {
+function offenceAgainstViewMessage(
+  context: EvidenceContext,
+  a: StatementBody,
+  b: StatementBody,
+): Offence | null {
   if (a.type === 'commit' && b.type === 'viewChange') {
     return isCommitOmitted(a.vote, b) ? 'forgotten commit' : null;
   }
@@ -78,8 +99,8 @@ function offenceAgainst(context: EvidenceContext, a: Body, b: Body): Offence | n
   const viewChanges = decodeViewChanges(b.view, b.viewChanges, context);
   if (viewChanges === null) return null;
   const digest = computeNewViewOrder(viewChanges, context.nullDigest).digests.get(a.vote.sequence);
-  const isOther = digest !== undefined && digest !== a.vote.digest;
-  return isOther ? 'proposal against the new view' : null;
+  const contradictsNewView = digest !== undefined && digest !== a.vote.digest;
+  return contradictsNewView ? 'proposal against the new view' : null;
 }
 
 export function isContradiction(a: Vote, b: Vote): boolean {
@@ -93,7 +114,7 @@ export function isContradiction(a: Vote, b: Vote): boolean {
  */
 export function isCommitOmitted(
   commit: Vote,
-  { view, stable, prepared }: Extract<Body, { type: 'viewChange' }>,
+  { view, stable, prepared }: Extract<StatementBody, { type: 'viewChange' }>,
 ): boolean {
   if (view <= commit.view || commit.sequence <= (stable?.vote.sequence ?? 0)) return false;
   const matchingPrepared = prepared.find(({ vote }) => vote.sequence === commit.sequence);

@@ -9,9 +9,9 @@
  * - started a later view without the committed batch.
  */
 import type { SignatureCheck } from '../../../ports/group/signatures.ts';
-import { certificateChecks, decodeViewChanges, signatureCheckOf } from '../certificate.ts';
+import { certificateSignatureChecks, decodeViewChanges, signatureCheckOf } from '../certificate.ts';
 import { decodeStatement } from '../statement.ts';
-import type { Certificate, Conviction, Signed, Vote } from '../types.ts';
+import type { Certificate, Conviction, SignedStatement, Vote } from '../types.ts';
 import { type EvidenceContext, evaluateProof, isContradiction } from './evidence.ts';
 
 /**
@@ -22,14 +22,14 @@ export function findFaultyReplicas(
   context: EvidenceContext,
   first: Certificate,
   second: Certificate,
-  newViews: readonly Signed[],
+  newViews: readonly SignedStatement[],
 ): readonly Conviction[] {
   const [older, newer] = first.vote.view <= second.vote.view ? [first, second] : [second, first];
   const statements = [
-    ...certificateChecks(context, newer, 'commit'),
-    ...newViews.flatMap((newView) => statementsAgainst(context, older.vote, newView)),
+    ...certificateSignatureChecks(context, newer, 'commit'),
+    ...newViews.flatMap((newView) => incriminatingStatements(context, older.vote, newView)),
   ];
-  return certificateChecks(context, older, 'commit').flatMap((commit) =>
+  return certificateSignatureChecks(context, older, 'commit').flatMap((commit) =>
     statements
       .filter(({ member }) => member === commit.member)
       .flatMap((signed) => evaluateProof(context, [commit, signed]) ?? []),
@@ -37,10 +37,10 @@ export function findFaultyReplicas(
 }
 
 /** The VIEW-CHANGEs in a later NEW-VIEW, and the votes in them that conflict with `committed`. */
-function statementsAgainst(
+function incriminatingStatements(
   context: EvidenceContext,
   committed: Vote,
-  newView: Signed,
+  newView: SignedStatement,
 ): readonly SignatureCheck[] {
   const body = decodeStatement(context.domain, newView.statement)?.body;
   if (body?.type !== 'newView' || body.view <= committed.view) return [];
@@ -49,6 +49,6 @@ function statementsAgainst(
     signatureCheckOf(member, signed),
     ...viewChange.prepared
       .filter(({ vote }) => isContradiction(vote, committed))
-      .flatMap((rival) => certificateChecks(context, rival, 'prepare')),
+      .flatMap((rival) => certificateSignatureChecks(context, rival, 'prepare')),
   ]);
 }

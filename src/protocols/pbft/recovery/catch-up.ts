@@ -5,30 +5,36 @@
 
 import type { Slot } from '../slots.ts';
 import type { PbftState } from '../state.ts';
-import { voteStatement } from '../statement.ts';
+import { encodeVoteStatement } from '../statement.ts';
 import type { Digest, MemberId, Message, ViewStatus, Vote, VoteType } from '../types.ts';
 import { chunksOf } from './checkpoint.ts';
-import { retryTransfer } from './transfer.ts';
+import { retryStateTransfer } from './transfer.ts';
 
 const CATCH_UP_SLOTS_MAX = 8;
 
 export function sendViewStatus(state: PbftState): void {
-  const last = state.isListener ? state.members : state.hosts;
-  for (let to = 1; to <= last; to += 1) if (to !== state.self) sendViewStatusTo(state, to);
-  state.setTimer('status', state.timing.statusUs);
-  const request = state.own.outstanding?.message ?? null;
+  const lastRecipient = state.isListener ? state.members : state.hostCount;
+  for (let to = 1; to <= lastRecipient; to += 1) if (to !== state.self) sendViewStatusTo(state, to);
+  state.setTimer('status', state.timing.statusIntervalUs);
+  const request = state.ownRequests.outstanding?.message ?? null;
   if (request !== null) state.sendToOthers(request);
   forwardPendingRequests(state);
-  retryTransfer(state);
-  for (const digest of missingBatches(state)) {
+  retryStateTransfer(state);
+  for (const digest of missingBatchDigests(state)) {
     state.sendToOthers({ type: 'fetch', what: 'batch', digest });
   }
 }
 
 export function sendViewStatusTo(state: PbftState, to: MemberId): void {
-  if (state.isRecollecting) return send(state, to, { type: 'recollect' });
-  const { view, active, lowWatermark: stable, executed } = state;
-  send(state, to, { type: 'status', view, active, stable, executed });
+  if (state.isCheckingRollback) return send(state, to, { type: 'recollect' });
+  const { view, isViewActive, lowWatermark: stable, lastExecutedSequence } = state;
+  send(state, to, {
+    type: 'status',
+    view,
+    active: isViewActive,
+    stable,
+    executed: lastExecutedSequence,
+  });
 }
 
 /**
@@ -36,9 +42,9 @@ export function sendViewStatusTo(state: PbftState, to: MemberId): void {
  * backups could get a correct primary suspected and replaced.
  */
 function forwardPendingRequests(state: PbftState): void {
-  if (!state.active || state.isPrimary) return;
-  for (const [member, { signed, sinceUs }] of state.pending) {
-    if (member === state.self || state.nowUs - sinceUs < state.timing.statusUs) continue;
+  if (!state.isViewActive || state.isPrimary) return;
+  for (const [member, { signed, sinceUs }] of state.pendingRequests) {
+    if (member === state.self || state.nowUs - sinceUs < state.timing.statusIntervalUs) continue;
     send(state, state.primary, { type: 'said', signed, batch: null, proposalSignature: null });
   }
 }
@@ -47,8 +53,8 @@ function forwardPendingRequests(state: PbftState): void {
  * The digests of batches that a commit certificate or a proposal refers to, but that we do not
  * have.
  */
-export function missingBatches(state: PbftState): readonly Digest[] {
-  const next = state.slots.find(state.executed + 1)?.committed?.vote.digest;
+export function missingBatchDigests(state: PbftState): readonly Digest[] {
+  const next = state.slots.find(state.lastExecutedSequence + 1)?.committed?.vote.digest;
   if (next === undefined && state.earlyProposals.size === 0) return [];
   const wantedDigests = [
     next,
@@ -64,9 +70,9 @@ export function missingBatches(state: PbftState): readonly Digest[] {
  * non-voter or is changing views alone, it is the view that f + 1 voters report as active.
  */
 export function workingView(state: PbftState): number | null {
-  if (state.isRecollecting) return null;
-  if (state.active && !state.isListener) return state.view;
-  const views = [...state.standings].flatMap(([member, { view, active }]) =>
+  if (state.isCheckingRollback) return null;
+  if (state.isViewActive && !state.isListener) return state.view;
+  const views = [...state.peerViewStatuses].flatMap(([member, { view, active }]) =>
     active && member <= state.members ? view : [],
   );
   return (
@@ -80,20 +86,20 @@ export function answerFetch(
   what: 'batch' | 'chunk',
   digest: Digest,
 ): void {
-  const { chunks, state: bytes } = state.stable;
-  const found =
+  const { chunks, state: bytes } = state.stableCheckpoint;
+  const requestedBytes =
     what === 'batch'
       ? state.batches.get(digest)
       : chunksOf(bytes, state.limits.chunkBytes)[chunks.indexOf(digest)];
-  if (found !== undefined) send(state, from, { type: what, bytes: found });
+  if (requestedBytes !== undefined) send(state, from, { type: what, bytes: requestedBytes });
 }
 
 export function onViewStatus(state: PbftState, from: MemberId, viewStatus: ViewStatus): void {
-  const before = state.standings.get(from);
-  state.standings.set(from, viewStatus);
+  const previousStatus = state.peerViewStatuses.get(from);
+  state.peerViewStatuses.set(from, viewStatus);
   if (state.isListener) return;
   if (from <= state.members) sendViewIfBehind(state, from, viewStatus);
-  const { certificate, chunks } = state.stable;
+  const { certificate, chunks } = state.stableCheckpoint;
   // The peer's stable checkpoint is older than ours, so send it our checkpoint's certificate. It
   // cannot get the individual votes any more, because we have discarded them.
   if (certificate !== null && viewStatus.stable < state.lowWatermark) {
@@ -101,11 +107,11 @@ export function onViewStatus(state: PbftState, from: MemberId, viewStatus: ViewS
   }
   if (viewStatus.executed < state.lowWatermark) return;
   // If the peer is still making progress, its messages are probably in flight, so don't resend.
-  if (before !== undefined && before.executed !== viewStatus.executed) return;
+  if (previousStatus !== undefined && previousStatus.executed !== viewStatus.executed) return;
   const first = viewStatus.executed + 1;
   for (let sequence = first; sequence < first + CATCH_UP_SLOTS_MAX; sequence += 1) {
     const slot = state.slots.find(sequence);
-    if (slot !== null) sendSlot(state, from, slot);
+    if (slot !== null) resendSlot(state, from, slot);
   }
   for (const [sequence, votes] of state.checkpointVotes) {
     const ownVote = votes.get(state.self);
@@ -118,11 +124,11 @@ export function onViewStatus(state: PbftState, from: MemberId, viewStatus: ViewS
 function sendViewIfBehind(state: PbftState, to: MemberId, { view, active }: ViewStatus): void {
   const isBehind = view < state.view || (view === state.view && !active);
   if (!isBehind) return;
-  const signed = state.active ? state.newView : state.viewChanges.get(state.self)?.signed;
+  const signed = state.isViewActive ? state.newView : state.viewChanges.get(state.self)?.signed;
   if (signed) send(state, to, { type: 'said', signed, batch: null, proposalSignature: null });
 }
 
-function sendSlot(state: PbftState, to: MemberId, slot: Slot): void {
+function resendSlot(state: PbftState, to: MemberId, slot: Slot): void {
   const { committed, accepted } = slot;
   const batch = state.batches.get(committed?.vote.digest ?? accepted?.vote.digest ?? '');
   if (committed !== null && batch !== undefined) {
@@ -147,7 +153,7 @@ function sendVote(
   batch: Uint8Array | null = null,
 ): void {
   const member = type === 'prePrepare' ? state.primary : state.self;
-  const statement = voteStatement(state.rules.domain, member, type, vote);
+  const statement = encodeVoteStatement(state.validationParameters.domain, member, type, vote);
   const signed = { statement, signature };
   send(state, to, { type: 'said', signed, batch, proposalSignature: null });
 }

@@ -3,7 +3,7 @@
  * the checkpoint is stable and replaces all earlier records.
  */
 import { broadcastStatement } from '../broadcast.ts';
-import { signaturesFor } from '../slots.ts';
+import { matchingSignatures } from '../slots.ts';
 import type { Checkpoint, PbftState } from '../state.ts';
 import type { Certificate, Digest, MemberId, PbftRecord, Vote } from '../types.ts';
 
@@ -27,7 +27,7 @@ export function takeCheckpoint(state: PbftState, sequence: number): void {
   const bytes = state.machine.encode();
   const chunks = chunksOf(bytes, state.limits.chunkBytes).map(state.digest);
   const vote = { view: 0, sequence, digest: rootDigestOf(state.digest, chunks) };
-  state.checkpoints.set(sequence, { vote, state: bytes, chunks });
+  state.unstableCheckpoints.set(sequence, { vote, state: bytes, chunks });
   if (!state.isListener) broadcastStatement(state, { type: 'checkpoint', vote });
 }
 
@@ -48,60 +48,62 @@ export function onCheckpointVote(
     state.checkpointVotes.set(sequence, votes);
   }
   if (!votes.has(member)) votes.set(member, { vote, signature });
-  const signatures = signaturesFor(votes, 0, digest);
-  if (signatures.length >= state.quorum) adoptStable(state, { vote, signatures });
+  const signatures = matchingSignatures(votes, 0, digest);
+  if (signatures.length >= state.quorum) tryAdoptStableCheckpoint(state, { vote, signatures });
 }
 
 /**
  * Makes a checkpoint stable. Returns false if this replica lacks that state and must fetch it
  * first.
  */
-export function adoptStable(state: PbftState, certificate: Certificate): boolean {
+export function tryAdoptStableCheckpoint(state: PbftState, certificate: Certificate): boolean {
   const { sequence, digest } = certificate.vote;
   if (sequence <= state.lowWatermark) return true;
-  const ownCheckpoint = state.checkpoints.get(sequence);
+  const ownCheckpoint = state.unstableCheckpoints.get(sequence);
   if (ownCheckpoint === undefined || ownCheckpoint.vote.digest !== digest) return false;
-  makeStable(state, certificate, ownCheckpoint);
+  installStableCheckpoint(state, certificate, ownCheckpoint);
   return true;
 }
 
-export function makeStable(
+export function installStableCheckpoint(
   state: PbftState,
   certificate: Certificate,
   { state: bytes, chunks }: Pick<Checkpoint, 'state' | 'chunks'>,
 ): void {
   const { sequence } = certificate.vote;
-  state.stable = { certificate, state: bytes, chunks };
+  state.stableCheckpoint = { certificate, state: bytes, chunks };
   // Cancel any state transfer for this checkpoint or an older one. Completing it would set this
   // replica back to a point for which it no longer has the votes.
   if (state.transfer !== null && state.transfer.certificate.vote.sequence <= sequence)
     state.transfer = null;
   state.slots.dropThrough(sequence);
-  for (const map of [state.checkpoints, state.checkpointVotes, state.earlyProposals]) {
+  for (const map of [state.unstableCheckpoints, state.checkpointVotes, state.earlyProposals]) {
     for (const each of map.keys()) if (each <= sequence) map.delete(each);
   }
   state.equivocationDetector.forget(sequence);
-  dropBatches(state);
+  dropUnreferencedBatches(state);
   state.nextSequence = Math.max(state.nextSequence, sequence + 1);
-  state.replaceRecords(recordsOf(state));
+  state.replaceRecords(recordsForRestart(state));
 }
 
 /** Drops every batch that no slot in the window refers to. */
-export function dropBatches(state: PbftState): void {
-  const used = new Set([state.nullDigest]);
+export function dropUnreferencedBatches(state: PbftState): void {
+  const referencedDigests = new Set([state.nullDigest]);
   for (const [, { accepted, prepared, committed }] of state.slots.list()) {
-    for (const each of [accepted, prepared, committed]) if (each) used.add(each.vote.digest);
+    for (const each of [accepted, prepared, committed])
+      if (each) referencedDigests.add(each.vote.digest);
   }
-  for (const { vote } of state.earlyProposals.values()) used.add(vote.digest);
-  for (const digest of state.batches.keys()) if (!used.has(digest)) state.batches.delete(digest);
+  for (const { vote } of state.earlyProposals.values()) referencedDigests.add(vote.digest);
+  for (const digest of state.batches.keys())
+    if (!referencedDigests.has(digest)) state.batches.delete(digest);
 }
 
 /** All records that this replica needs after a restart. */
-function recordsOf(state: PbftState): readonly PbftRecord[] {
-  const { certificate, state: bytes } = state.stable;
+function recordsForRestart(state: PbftState): readonly PbftRecord[] {
+  const { certificate, state: bytes } = state.stableCheckpoint;
   const records: PbftRecord[] = [{ type: 'stable', certificate, state: bytes }];
   if (state.newView !== null) records.push({ type: 'entered', newView: state.newView });
-  if (!state.active) records.push({ type: 'closed', view: state.view });
+  if (!state.isViewActive) records.push({ type: 'closed', view: state.view });
   if (state.unsentNewView !== null) records.push({ type: 'entered', newView: state.unsentNewView });
   state.persistedBatches.clear();
   for (const [, { accepted, prepared }] of state.slots.list()) {

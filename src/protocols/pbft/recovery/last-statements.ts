@@ -1,29 +1,29 @@
 /** Each replica's latest signed statement, which is sent back to it when it restarts. */
-import type { Body, MemberId, Signed } from '../types.ts';
+import type { MemberId, SignedStatement, StatementBody } from '../types.ts';
 
 interface LastStatement {
   readonly view: number;
   /**
    * Orders statements within a view: VIEW-CHANGE first, then by sequence number, with COMMIT last.
    */
-  readonly rank: number;
-  readonly signed: Signed;
+  readonly rankInView: number;
+  readonly signed: SignedStatement;
 }
 
 export class LastStatements {
-  readonly #statements = new Map<MemberId, LastStatement>();
+  readonly #statementByMember = new Map<MemberId, LastStatement>();
 
-  record(member: MemberId, body: Body, signed: Signed): void {
+  record(member: MemberId, body: StatementBody, signed: SignedStatement): void {
     if (body.type === 'request' || body.type === 'newView' || body.type === 'checkpoint') return;
     const { view } = body.type === 'viewChange' ? body : body.vote;
     const rank =
       body.type === 'viewChange' ? 0 : 2 * body.vote.sequence + Number(body.type === 'commit');
-    const last = this.#statements.get(member);
-    const isFurther = last === undefined || (view - last.view || rank - last.rank) > 0;
-    if (isFurther) this.#statements.set(member, { view, rank, signed });
+    const last = this.#statementByMember.get(member);
+    const isNewer = last === undefined || (view - last.view || rank - last.rankInView) > 0;
+    if (isNewer) this.#statementByMember.set(member, { view, rankInView: rank, signed });
   }
 
-  of(member: MemberId): Signed | null {
-    return this.#statements.get(member)?.signed ?? null;
+  of(member: MemberId): SignedStatement | null {
+    return this.#statementByMember.get(member)?.signed ?? null;
   }
 }

@@ -4,18 +4,18 @@
  */
 
 import { broadcastStatement } from '../broadcast.ts';
-import { certificateChecks } from '../certificate.ts';
+import { certificateSignatureChecks } from '../certificate.ts';
 import type { PbftState } from '../state.ts';
 import { decodeStatement } from '../statement.ts';
 import type { PbftRecord } from '../types.ts';
-import { enterView, proposeAgain } from '../views/new-view.ts';
+import { enterView, reproposeCarriedBatches } from '../views/new-view.ts';
 import { sendViewChange } from '../views/view-change.ts';
 import { chunksOf } from './checkpoint.ts';
 
-export function restore(state: PbftState, records: readonly PbftRecord[]): void {
+export function restoreFromRecords(state: PbftState, records: readonly PbftRecord[]): void {
   for (const record of records) replayRecord(state, record);
-  const last = state.slots.list().at(-1)?.[0] ?? 0;
-  state.nextSequence = Math.max(last + 1, state.lowWatermark + 1, state.nextSequence);
+  const lastSequence = state.slots.list().at(-1)?.[0] ?? 0;
+  state.nextSequence = Math.max(lastSequence + 1, state.lowWatermark + 1, state.nextSequence);
 }
 
 function replayRecord(state: PbftState, record: PbftRecord): void {
@@ -25,8 +25,8 @@ function replayRecord(state: PbftState, record: PbftRecord): void {
       if (certificate === null) return;
       const chunks = chunksOf(bytes, state.limits.chunkBytes).map(state.digest);
       state.machine.restore(bytes);
-      state.executed = certificate.vote.sequence;
-      state.stable = { certificate, state: bytes, chunks };
+      state.lastExecutedSequence = certificate.vote.sequence;
+      state.stableCheckpoint = { certificate, state: bytes, chunks };
       return;
     }
     case 'batch': {
@@ -44,24 +44,31 @@ function replayRecord(state: PbftState, record: PbftRecord): void {
       const { certificate } = record;
       const { vote } = certificate;
       state.slotAt(vote.sequence).prepared = certificate;
-      for (const signed of certificateChecks(state.rules, certificate, 'prepare')) {
+      for (const signed of certificateSignatureChecks(
+        state.validationParameters,
+        certificate,
+        'prepare',
+      )) {
         state.lastStatements.record(signed.member, { type: 'prepare', vote }, signed);
       }
       return;
     }
     case 'closed':
       state.view = record.view;
-      state.active = false;
+      state.isViewActive = false;
       return;
     case 'entered': {
-      const body = decodeStatement(state.rules.domain, record.newView.statement)?.body;
+      const body = decodeStatement(
+        state.validationParameters.domain,
+        record.newView.statement,
+      )?.body;
       if (body?.type === 'newView') enterView(state, body.view, body.viewChanges, record.newView);
     }
   }
 }
 
 export function resendStatements(state: PbftState): void {
-  if (!state.active) return sendViewChange(state);
+  if (!state.isViewActive) return sendViewChange(state);
   for (const [, { accepted, prepared }] of state.slots.list()) {
     if (accepted?.vote.view !== state.view) continue;
     const { vote, signature } = accepted;
@@ -74,5 +81,5 @@ export function resendStatements(state: PbftState): void {
     } else broadcastStatement(state, { type: 'prepare', vote }, { proposalSignature: signature });
     if (prepared?.vote.view === state.view) broadcastStatement(state, { type: 'commit', vote });
   }
-  proposeAgain(state);
+  reproposeCarriedBatches(state);
 }

@@ -8,7 +8,7 @@
 import { signatureCheckOf } from '../certificate.ts';
 import type { PbftState } from '../state.ts';
 import { decodeStatement } from '../statement.ts';
-import type { Body, MemberId, Signed } from '../types.ts';
+import type { MemberId, SignedStatement, StatementBody } from '../types.ts';
 import { sendViewStatus } from './catch-up.ts';
 import { resendStatements } from './restore.ts';
 
@@ -23,23 +23,23 @@ export function sendLastStatement(state: PbftState, to: MemberId): void {
 export function onLastStatementReply(
   state: PbftState,
   from: MemberId,
-  signed: Signed | null,
+  signed: SignedStatement | null,
 ): void {
-  if (!state.isRecollecting || from > state.members) return;
-  const statement = signed && decodeStatement(state.rules.domain, signed.statement);
-  const forgotten =
+  if (!state.isCheckingRollback || from > state.members) return;
+  const statement = signed && decodeStatement(state.validationParameters.domain, signed.statement);
+  const missingDescription =
     statement?.member === state.self ? describeIfMissingFromDisk(state, statement.body) : null;
-  if (signed === null || forgotten === null) return countReply(state, from);
+  if (signed === null || missingDescription === null) return countRollbackCheckReply(state, from);
   state.verifier.verify(from, [signatureCheckOf(state.self, signed)], (forged) => {
     if (forged.length > 0) return;
-    state.halted = `it signed ${forgotten}, which its disk has no record of`;
-    state.emit({ type: 'forgot', what: forgotten, reporter: from });
+    state.haltReason = `it signed ${missingDescription}, which its disk has no record of`;
+    state.emit({ type: 'forgot', what: missingDescription, reporter: from });
   });
 }
 
-function countReply(state: PbftState, from: MemberId): void {
+function countRollbackCheckReply(state: PbftState, from: MemberId): void {
   if (state.rollbackCheckRepliers.add(from).size + 1 < state.quorum) return;
-  state.isRecollecting = false;
+  state.isCheckingRollback = false;
   resendStatements(state);
   sendViewStatus(state);
 }
@@ -48,14 +48,14 @@ function countReply(state: PbftState, from: MemberId): void {
  * Checks a message that this replica signed before it restarted. Returns a description of it if the
  * disk has no record of it, which proves that the disk was rolled back. Otherwise null.
  */
-function describeIfMissingFromDisk(state: PbftState, body: Body): string | null {
+function describeIfMissingFromDisk(state: PbftState, body: StatementBody): string | null {
   if (body.type === 'viewChange')
     return body.view > state.view ? `a change to view ${body.view}` : null;
   if (!('vote' in body) || body.type === 'checkpoint') return null;
   const { view, sequence } = body.vote;
   const slot = state.slots.find(sequence);
   const record = body.type === 'commit' ? slot?.prepared : slot?.accepted;
-  const isKnown =
+  const isOnDisk =
     view <= state.view && (sequence <= state.lowWatermark || view <= (record?.vote.view ?? 0));
-  return isKnown ? null : `a vote for batch ${sequence} in view ${view}`;
+  return isOnDisk ? null : `a vote for batch ${sequence} in view ${view}`;
 }

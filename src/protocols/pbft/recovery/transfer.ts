@@ -4,17 +4,17 @@
  */
 
 import { concatBytes } from '../../consensus/sessions/table.ts';
-import { settleRequests } from '../execution.ts';
+import { settleExecutedRequests } from '../execution.ts';
 import type { PbftState } from '../state.ts';
 import type { Certificate, Digest, MemberId } from '../types.ts';
-import { adoptStable, makeStable } from './checkpoint.ts';
+import { installStableCheckpoint, tryAdoptStableCheckpoint } from './checkpoint.ts';
 
-export interface Transfer {
+export interface StateTransfer {
   readonly certificate: Certificate;
   readonly chunks: readonly Digest[];
-  readonly received: Map<Digest, Uint8Array>;
+  readonly receivedChunks: Map<Digest, Uint8Array>;
   /** Our own state differs from the quorum's, so execution stops until the transfer completes. */
-  readonly isOfDamagedState: boolean;
+  readonly repairsDivergedState: boolean;
   /** The replica that chunks are fetched from. Each retry moves on to the next one. */
   source: MemberId;
 }
@@ -23,7 +23,7 @@ export interface Transfer {
  * Starts fetching a checkpoint's state from other replicas. The caller must have verified the
  * certificate, and that its digest matches `chunks`.
  */
-export function beginTransfer(
+export function beginStateTransfer(
   state: PbftState,
   source: MemberId,
   certificate: Certificate,
@@ -32,15 +32,15 @@ export function beginTransfer(
   const { sequence } = certificate.vote;
   if (sequence <= (state.transfer?.certificate.vote.sequence ?? state.lowWatermark)) return;
   const received = new Map(
-    [...(state.transfer?.received ?? [])].filter(([digest]) => chunks.includes(digest)),
+    [...(state.transfer?.receivedChunks ?? [])].filter(([digest]) => chunks.includes(digest)),
   );
-  const isOfDamagedState = sequence <= state.executed;
-  state.transfer = { certificate, chunks, received, isOfDamagedState, source };
+  const repairsDivergedState = sequence <= state.lastExecutedSequence;
+  state.transfer = { certificate, chunks, receivedChunks: received, repairsDivergedState, source };
   fetchNextChunkOrFinish(state, state.transfer);
 }
 
 /** Retries the transfer with the next replica. */
-export function retryTransfer(state: PbftState): void {
+export function retryStateTransfer(state: PbftState): void {
   const { transfer } = state;
   if (transfer === null) return;
   transfer.source = 1 + (transfer.source % state.members);
@@ -52,26 +52,26 @@ export function onChunk(state: PbftState, bytes: Uint8Array): void {
   const { transfer } = state;
   if (transfer === null) return;
   const digest = state.digest(bytes);
-  if (!transfer.chunks.includes(digest) || transfer.received.has(digest)) return;
-  transfer.received.set(digest, bytes);
+  if (!transfer.chunks.includes(digest) || transfer.receivedChunks.has(digest)) return;
+  transfer.receivedChunks.set(digest, bytes);
   fetchNextChunkOrFinish(state, transfer);
 }
 
 function fetchNextChunkOrFinish(
   state: PbftState,
-  { chunks, received, certificate, source }: Transfer,
+  { chunks, receivedChunks, certificate, source }: StateTransfer,
 ): void {
-  const missing = chunks.find((digest) => !received.has(digest));
+  const missing = chunks.find((digest) => !receivedChunks.has(digest));
   if (missing !== undefined) {
     const message = { type: 'fetch', what: 'chunk', digest: missing } as const;
     return state.emit({ type: 'send', to: source, message });
   }
   state.transfer = null;
   // This replica may have caught up by itself in the meantime, and must not roll its state back.
-  if (adoptStable(state, certificate)) return;
-  const bytes = concatBytes(chunks.flatMap((digest) => received.get(digest) ?? []));
+  if (tryAdoptStableCheckpoint(state, certificate)) return;
+  const bytes = concatBytes(chunks.flatMap((digest) => receivedChunks.get(digest) ?? []));
   state.machine.restore(bytes);
-  state.executed = certificate.vote.sequence;
-  makeStable(state, certificate, { state: bytes, chunks });
-  settleRequests(state);
+  state.lastExecutedSequence = certificate.vote.sequence;
+  installStableCheckpoint(state, certificate, { state: bytes, chunks });
+  settleExecutedRequests(state);
 }

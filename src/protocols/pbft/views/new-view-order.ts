@@ -18,18 +18,19 @@ export function computeNewViewOrder(
     const proof = viewChange.stable;
     if ((proof?.vote.sequence ?? 0) > (stable?.vote.sequence ?? 0)) stable = proof;
   }
-  const low = stable?.vote.sequence ?? 0;
-  const latest = new Map<number, Vote>();
-  let high = low;
+  const lowWatermark = stable?.vote.sequence ?? 0;
+  const highestVoteBySequence = new Map<number, Vote>();
+  let highestSequence = lowWatermark;
   for (const { vote } of viewChanges.flatMap(({ viewChange }) => viewChange.prepared)) {
-    if (vote.sequence <= low) continue;
-    high = Math.max(high, vote.sequence);
+    if (vote.sequence <= lowWatermark) continue;
+    highestSequence = Math.max(highestSequence, vote.sequence);
     // The certificate from the highest view wins.
-    if (vote.view > (latest.get(vote.sequence)?.view ?? 0)) latest.set(vote.sequence, vote);
+    if (vote.view > (highestVoteBySequence.get(vote.sequence)?.view ?? 0))
+      highestVoteBySequence.set(vote.sequence, vote);
   }
   const digests = new Map<number, Digest>();
-  for (let sequence = low + 1; sequence <= high; sequence += 1) {
-    digests.set(sequence, latest.get(sequence)?.digest ?? nullDigest);
+  for (let sequence = lowWatermark + 1; sequence <= highestSequence; sequence += 1) {
+    digests.set(sequence, highestVoteBySequence.get(sequence)?.digest ?? nullDigest);
   }
   return { stable, digests };
 }
@@ -39,6 +40,9 @@ export function computeNewViewOrder(
  * NEW-VIEW's checkpoint are always rejected: they are already decided, and the NEW-VIEW does not
  * list their batches, so a faulty primary could propose different ones.
  */
-export function fitsOrder({ stable, digests }: NewViewOrder, { sequence, digest }: Vote): boolean {
+export function agreesWithNewView(
+  { stable, digests }: NewViewOrder,
+  { sequence, digest }: Vote,
+): boolean {
   return sequence > (stable?.vote.sequence ?? 0) && (digests.get(sequence) ?? digest) === digest;
 }

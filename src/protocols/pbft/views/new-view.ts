@@ -3,20 +3,20 @@
  * numbers.
  */
 import { decodeViewChanges } from '../certificate.ts';
-import { proposeVote, retryBufferedProposals } from '../ordering.ts';
-import { adoptStable } from '../recovery/checkpoint.ts';
+import { retryBufferedProposals, sendPrePrepare } from '../ordering.ts';
+import { tryAdoptStableCheckpoint } from '../recovery/checkpoint.ts';
 import type { PbftState } from '../state.ts';
-import type { Signed } from '../types.ts';
+import type { SignedStatement } from '../types.ts';
 import { computeNewViewOrder } from './new-view-order.ts';
 
 /** The caller has checked the NEW-VIEW's signatures, including the nested signatures. */
 export function onNewView(
   state: PbftState,
   view: number,
-  viewChanges: readonly Signed[],
-  signed: Signed,
+  viewChanges: readonly SignedStatement[],
+  signed: SignedStatement,
 ): void {
-  if (view < state.view || (view === state.view && state.active)) return;
+  if (view < state.view || (view === state.view && state.isViewActive)) return;
   if (!enterView(state, view, viewChanges, signed)) return;
   // Write the NEW-VIEW to disk, unless it is our own, which was written before it was sent.
   if (state.unsentNewView?.statement !== signed.statement) {
@@ -25,9 +25,9 @@ export function onNewView(
   state.unsentNewView = null;
   state.emit({ type: 'cancelTimer', id: 'view' });
   state.emit({ type: 'viewChanged', view, reason: 'a new view began' });
-  const stable = state.order?.stable ?? null;
-  if (stable !== null) adoptStable(state, stable);
-  proposeAgain(state);
+  const stable = state.newViewOrder?.stable ?? null;
+  if (stable !== null) tryAdoptStableCheckpoint(state, stable);
+  reproposeCarriedBatches(state);
   retryBufferedProposals(state);
 }
 
@@ -37,17 +37,17 @@ export function onNewView(
 export function enterView(
   state: PbftState,
   view: number,
-  viewChanges: readonly Signed[],
-  signed: Signed,
+  viewChanges: readonly SignedStatement[],
+  signed: SignedStatement,
 ): boolean {
-  const all = decodeViewChanges(view, viewChanges, state.rules);
+  const all = decodeViewChanges(view, viewChanges, state.validationParameters);
   if (all === null) return false;
   state.view = view;
-  state.active = true;
+  state.isViewActive = true;
   state.awaitedRequest = null;
   state.newView = signed;
   const { stable, digests } = computeNewViewOrder(all, state.nullDigest);
-  state.order = { stable, digests };
+  state.newViewOrder = { stable, digests };
   state.nextSequence =
     Math.max(stable?.vote.sequence ?? 0, state.lowWatermark, ...digests.keys()) + 1;
   return true;
@@ -57,12 +57,12 @@ export function enterView(
  * On the new primary, proposes the batches carried over from earlier views. It skips those already
  * proposed in this view, so it can also be called after a restart.
  */
-export function proposeAgain(state: PbftState): void {
-  if (!state.isPrimary || state.order === null) return;
-  const { view, order } = state;
-  for (const [sequence, digest] of order.digests) {
-    const isOpen =
+export function reproposeCarriedBatches(state: PbftState): void {
+  if (!state.isPrimary || state.newViewOrder === null) return;
+  const { view, newViewOrder } = state;
+  for (const [sequence, digest] of newViewOrder.digests) {
+    const needsProposal =
       sequence > state.lowWatermark && state.slotAt(sequence).accepted?.vote.view !== view;
-    if (isOpen) proposeVote(state, { view, sequence, digest }, null);
+    if (needsProposal) sendPrePrepare(state, { view, sequence, digest }, null);
   }
 }

@@ -5,15 +5,15 @@
 import type { PbftState } from '../state.ts';
 import { viewTimeoutUs } from './view-change.ts';
 
-export function timeOldestRequest(state: PbftState): void {
-  if (!state.active || state.isListener) return;
+export function updateRequestTimer(state: PbftState): void {
+  if (!state.isViewActive || state.isListener) return;
   const { awaitedRequest } = state;
   const isUnchanged =
     awaitedRequest === null
-      ? state.pending.size === 0
+      ? state.pendingRequests.size === 0
       : !state.machine.isExecuted(awaitedRequest.member, awaitedRequest);
   if (isUnchanged) return;
-  const [oldest] = state.pending;
+  const [oldest] = state.pendingRequests;
   if (oldest === undefined) {
     state.emit({ type: 'cancelTimer', id: 'view' });
     state.awaitedRequest = null;

@@ -6,24 +6,24 @@
 
 import { broadcastStatement } from '../broadcast.ts';
 import type { SignedViewChange } from '../certificate.ts';
-import { signaturesFor } from '../slots.ts';
+import { matchingSignatures } from '../slots.ts';
 import type { PbftState } from '../state.ts';
-import type { Signed } from '../types.ts';
+import type { SignedStatement } from '../types.ts';
 
 /** The cap on exponential backoff, as a multiple of the request timeout. */
-const BACKOFF_MAX = 64;
+const BACKOFF_FACTOR_MAX = 64;
 
-export function viewTimeoutUs({ timing, failedViews }: PbftState): number {
-  return timing.requestUs * Math.min(2 ** failedViews, BACKOFF_MAX);
+export function viewTimeoutUs({ timing, failedViewCount }: PbftState): number {
+  return timing.requestTimeoutUs * Math.min(2 ** failedViewCount, BACKOFF_FACTOR_MAX);
 }
 
 export function leaveView(state: PbftState, view: number, reason: string): void {
   if (view <= state.view) return;
-  state.failedViews += 1;
-  if (state.failedViews >= state.members && state.pending.size > 0)
-    state.stuck = describeStall(state);
+  state.failedViewCount += 1;
+  if (state.failedViewCount >= state.members && state.pendingRequests.size > 0)
+    state.stallReason = describeStall(state);
   state.view = view;
-  state.active = false;
+  state.isViewActive = false;
   state.unsentNewView = null;
   state.awaitedRequest = null;
   state.emit({ type: 'cancelTimer', id: 'view' });
@@ -34,15 +34,15 @@ export function leaveView(state: PbftState, view: number, reason: string): void 
 
 /** Describes how far the next batch got in the view that is ending. */
 function describeStall(state: PbftState): string {
-  const { view, quorum, failedViews } = state;
-  const failed = `${failedViews} views in a row executed nothing, and in the last one`;
-  if (!state.active) return `${failed} the new primary did not start the view`;
-  const slot = state.slots.find(state.executed + 1);
-  if (slot?.accepted?.vote.view !== view) return `${failed} no valid proposal arrived`;
+  const { view, quorum, failedViewCount } = state;
+  const messagePrefix = `${failedViewCount} views in a row executed nothing, and in the last one`;
+  if (!state.isViewActive) return `${messagePrefix} the new primary did not start the view`;
+  const slot = state.slots.find(state.lastExecutedSequence + 1);
+  if (slot?.accepted?.vote.view !== view) return `${messagePrefix} no valid proposal arrived`;
   const { digest } = slot.accepted.vote;
   return slot.prepared?.vote.view === view
-    ? `${failed} only ${signaturesFor(slot.commits, view, digest).length} of ${quorum} members committed the proposal`
-    : `${failed} only ${signaturesFor(slot.prepares, view, digest).length + 1} of ${quorum} members accepted the proposal`;
+    ? `${messagePrefix} only ${matchingSignatures(slot.commits, view, digest).length} of ${quorum} members committed the proposal`
+    : `${messagePrefix} only ${matchingSignatures(slot.prepares, view, digest).length + 1} of ${quorum} members accepted the proposal`;
 }
 
 export function sendViewChange(state: PbftState): void {
@@ -50,7 +50,7 @@ export function sendViewChange(state: PbftState): void {
     .list()
     .map(([, slot]) => slot.prepared)
     .filter((each) => each !== null);
-  const stable = state.stable.certificate;
+  const stable = state.stableCheckpoint.certificate;
   broadcastStatement(state, { type: 'viewChange', view: state.view, stable, prepared });
 }
 
@@ -71,11 +71,11 @@ export function onViewChange(state: PbftState, signedViewChange: SignedViewChang
  * NEW-VIEW.
  */
 function checkViewChangeQuorum(state: PbftState): void {
-  if (state.active) return;
+  if (state.isViewActive) return;
   const all = [...state.viewChanges.values()];
   // A replica that is already in a later view counts too, since it has also left the old one.
-  const gone = all.filter(({ viewChange }) => viewChange.view >= state.view);
-  if (gone.length >= state.quorum && state.viewWithTimer < state.view) {
+  const viewChangesAtOrAbove = all.filter(({ viewChange }) => viewChange.view >= state.view);
+  if (viewChangesAtOrAbove.length >= state.quorum && state.viewWithTimer < state.view) {
     state.viewWithTimer = state.view;
     state.setTimer('view', viewTimeoutUs(state));
   }
@@ -83,7 +83,7 @@ function checkViewChangeQuorum(state: PbftState): void {
   const currentViewChanges = all.filter(({ viewChange }) => viewChange.view === state.view);
   if (currentViewChanges.length < state.quorum) return;
   state.lastNewViewSent = state.view;
-  const viewChanges: readonly Signed[] = currentViewChanges.map(({ signed }) => signed);
+  const viewChanges: readonly SignedStatement[] = currentViewChanges.map(({ signed }) => signed);
   broadcastStatement(state, { type: 'newView', view: state.view, viewChanges });
 }
 
@@ -91,10 +91,10 @@ function checkViewChangeQuorum(state: PbftState): void {
  * Joins the highest view that f + 1 replicas have reached, since at least one of them is correct.
  */
 function joinHigherView(state: PbftState): void {
-  const higher: number[] = [];
+  const higherViews: number[] = [];
   for (const { viewChange } of state.viewChanges.values()) {
-    if (viewChange.view > state.view) higher.push(viewChange.view);
+    if (viewChange.view > state.view) higherViews.push(viewChange.view);
   }
-  const view = higher.sort((a, b) => b - a)[state.weakQuorum - 1];
+  const view = higherViews.sort((a, b) => b - a)[state.weakQuorum - 1];
   if (view !== undefined) leaveView(state, view, 'other replicas started a view change');
 }

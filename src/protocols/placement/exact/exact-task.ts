@@ -11,59 +11,64 @@ import type { Solution } from '../../../ports/solver.ts';
 import type { PlacementChecker } from '../checker.ts';
 import { type HostAssignment, orderLegally } from '../choices.ts';
 import type { Cluster } from '../cluster.ts';
-import { Evaluator } from '../evaluator.ts';
-import { checkerFor, type PlannedSteps, planOf } from '../planning.ts';
-import type { Problem } from '../problem.ts';
+import { PlacementEvaluator } from '../evaluator.ts';
+import { checkerFor, type PlannedSteps, planFromAssignments } from '../planning.ts';
+import type { PlacementModel } from '../problem.ts';
 import { assignmentVariable, linearModel } from './linear-model.ts';
 
-export interface ExactTask {
+export interface ExactSolverTask {
   readonly model: string;
   /** Turns the solver's solution into a plan that is never worse than the heuristic one. */
   toPlan(solution: Solution): PlannedSteps;
 }
 
 /** The limit on VMs times hosts. Larger models are rarely solved while an operator waits. */
-const PLACES_MAX = 2_000;
+const VM_HOST_PAIRS_MAX = 2_000;
 /**
  * Two plan costs that differ by at most this much count as equal, which absorbs the solver's
  * rounding errors.
  */
-const TOLERANCE = 0.5;
+const COST_TOLERANCE = 0.5;
 const MIB = 2 ** 20;
 
 /**
- * Builds the solver's task for improving on `searched`, the heuristic plan. Returns null if the
+ * Builds the solver's task for improving on `heuristicPlan`, the heuristic plan. Returns null if the
  * cluster is too large or already violates a rule, or if that plan cannot be improved.
  */
-export function exactTask(
+export function buildExactSolverTask(
   goal: PlanGoal,
   cluster: Cluster,
-  searched: PlannedSteps,
-): ExactTask | null {
+  heuristicPlan: PlannedSteps,
+): ExactSolverTask | null {
   const { hosts } = cluster;
-  if (hosts.length * hosts.flatMap(({ vms }) => vms).length > PLACES_MAX) return null;
+  if (hosts.length * hosts.flatMap(({ vms }) => vms).length > VM_HOST_PAIRS_MAX) return null;
   const checker = checkerFor(goal, cluster);
   const { violationCount, cost } = checker.evaluator;
-  const mayGain = {
-    evacuate: searched.stays.length > 0,
-    rebalance: cost > TOLERANCE,
+  const canImproveByGoal = {
+    evacuate: heuristicPlan.stays.length > 0,
+    rebalance: cost > COST_TOLERANCE,
     place: false,
     restore: false,
   };
-  if (violationCount > 0 || !mayGain[goal.type]) return null;
+  if (violationCount > 0 || !canImproveByGoal[goal.type]) return null;
   const problem =
-    goal.type === 'evacuate' ? evacuationProblem(checker, goal.subject) : withOpenHosts(checker);
-  const searchedCost = costAfter(
+    goal.type === 'evacuate'
+      ? evacuationProblem(checker, goal.subject)
+      : problemWithoutClosedHosts(checker);
+  const heuristicCost = costAfter(
     problem,
-    searched.steps.map(({ vm, to }) => ({ vm: checker.vm(vm) ?? 0, host: checker.host(to) ?? 0 })),
+    heuristicPlan.steps.map(({ vm, to }) => ({
+      vm: checker.vm(vm) ?? 0,
+      host: checker.host(to) ?? 0,
+    })),
   );
   const toPlan = (solution: Solution): PlannedSteps => {
-    const choices = orderLegally(checker, assignmentsFromSolution(solution, problem));
-    const solvedCost = choices === null ? searchedCost : costAfter(problem, choices);
-    const isBetter = choices !== null && solvedCost < searchedCost - TOLERANCE;
-    const best = isBetter ? planOf(goal, cluster, choices) : searched;
+    const assignments = orderLegally(checker, assignmentsFromSolution(solution, problem));
+    const solvedCost = assignments === null ? heuristicCost : costAfter(problem, assignments);
+    const isBetter = assignments !== null && solvedCost < heuristicCost - COST_TOLERANCE;
+    const best = isBetter ? planFromAssignments(goal, cluster, assignments) : heuristicPlan;
     const meetsBound =
-      Math.abs((isBetter ? solvedCost : searchedCost) - solution.cost) <= TOLERANCE;
+      Math.abs((isBetter ? solvedCost : heuristicCost) - solution.cost) <= COST_TOLERANCE;
     return solution.isProven && meetsBound ? { ...best, isOptimal: true } : best;
   };
   return { model: linearModel(rescaleToMib(problem)), toPlan };
@@ -72,21 +77,21 @@ export function exactTask(
 /**
  * Models an evacuation: each VM that leaves the host lowers the cost by 1, and all other VMs stay.
  */
-function evacuationProblem(checker: PlacementChecker, subject: string): Problem {
+function evacuationProblem(checker: PlacementChecker, subject: string): PlacementModel {
   const from = checker.host(subject);
-  const problem = withOpenHosts(checker, (origin) => origin === from);
+  const problem = problemWithoutClosedHosts(checker, (origin) => origin === from);
   return {
     ...problem,
     resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
     vms: problem.vms.map((vm) => ({ ...vm, moveCost: vm.host === from ? -1 : 0 })),
-    migrationCosts: { perVm: 1, perService: 0, between: null },
+    migrationCosts: { perVm: 1, perService: 0, byHostPair: null },
   };
 }
 
-function withOpenHosts(
+function problemWithoutClosedHosts(
   checker: PlacementChecker,
   mayLeave: (origin: number) => boolean = () => true,
-): Problem {
+): PlacementModel {
   const { problem } = checker.evaluator;
   const vms = problem.vms.map((vm) => {
     const isOpen = (host: number): boolean =>
@@ -103,7 +108,7 @@ function withOpenHosts(
  * Rescales memory to MiB without changing costs, because byte counts overwhelm a solver's
  * tolerances.
  */
-function rescaleToMib(problem: Problem): Problem {
+function rescaleToMib(problem: PlacementModel): PlacementModel {
   const unitOf = (resource: number): number => (resource === 0 ? MIB : 1);
   const scaled = (amounts: readonly number[]) => amounts.map((amount, at) => amount / unitOf(at));
   return {
@@ -112,9 +117,9 @@ function rescaleToMib(problem: Problem): Problem {
       ...each,
       loadWeight: each.loadWeight * unitOf(at),
     })),
-    hosts: problem.hosts.map(({ capacity, safety }) => ({
+    hosts: problem.hosts.map(({ capacity, overloadThresholds }) => ({
       capacity: scaled(capacity),
-      safety: scaled(safety),
+      overloadThresholds: scaled(overloadThresholds),
     })),
     vms: problem.vms.map((vm) => ({ ...vm, needs: scaled(vm.needs) })),
   };
@@ -122,7 +127,7 @@ function rescaleToMib(problem: Problem): Problem {
 
 function assignmentsFromSolution(
   { ones }: Solution,
-  { vms, hosts }: Problem,
+  { vms, hosts }: PlacementModel,
 ): readonly HostAssignment[] {
   return vms.flatMap(({ host: origin }, vm) => {
     const host = hosts.findIndex((_, at) => at !== origin && ones.has(assignmentVariable(vm, at)));
@@ -130,8 +135,8 @@ function assignmentsFromSolution(
   });
 }
 
-function costAfter(problem: Problem, choices: readonly HostAssignment[]): number {
-  const evaluator = new Evaluator(problem);
-  for (const { vm, host } of choices) evaluator.move(vm, host);
+function costAfter(problem: PlacementModel, assignments: readonly HostAssignment[]): number {
+  const evaluator = new PlacementEvaluator(problem);
+  for (const { vm, host } of assignments) evaluator.move(vm, host);
   return evaluator.cost;
 }

@@ -24,7 +24,7 @@ export interface OrderedMigration extends Omit<MigrationOrder, 'from'> {
 }
 
 /** One attempt at one migration of a plan. */
-export type Attempt = Pick<OrderedMigration, 'planId' | 'vm' | 'retries'>;
+export type MigrationAttempt = Pick<OrderedMigration, 'planId' | 'vm' | 'retries'>;
 
 export interface Order {
   readonly migration: OrderedMigration;
@@ -32,23 +32,23 @@ export interface Order {
   readonly planner: string;
 }
 
-export interface SourceKnowledge {
+export interface OrderDependencies {
   readonly self: string;
   readonly trustsPeers: () => boolean;
-  readonly entry: (vm: string) => VmOwnership | null;
+  readonly ownershipOf: (vm: string) => VmOwnership | null;
   /** Undefined when this host has no process of the VM. */
   readonly guest: (vm: string) => { readonly migrationId: string | null } | undefined;
   /** The VM's held migration from this host, if it has one. */
-  readonly held: (vm: string) => HeldMigration | undefined;
+  readonly heldMigrationOf: (vm: string) => HeldMigration | undefined;
   /** What the verification of the VM's last migration from this host found to differ, or null. */
-  readonly difference: (vm: string) => PlacementProblem | null;
+  readonly verificationProblemOf: (vm: string) => PlacementProblem | null;
 }
 
 export interface HeldMigration extends HeldMove {
   readonly migrationId: string;
   readonly to: string;
   /** It began before this agent started, which therefore cannot know who asked for it. */
-  readonly isInherited: boolean;
+  readonly predatesAgentStart: boolean;
   readonly isHolding: boolean;
   readonly isCuttingOver: boolean;
   /** Why its last cutover did not happen. */
@@ -88,28 +88,28 @@ export interface OrderStep {
  * How many migration results are remembered, so that a repeated request gets the same answer
  * instead of starting another migration.
  */
-const REPORTS_MAX = 4_096;
+const REPORTS_KEPT_MAX = 4_096;
 /**
  * How often a plan tries a cutover before it gives up. Until then the problem that it sees may stem
  * from an operator's attempt long ago.
  */
-const CUTOVERS_MIN = 2;
+const CUTOVER_ATTEMPTS_MIN = 2;
 
-export class Orders {
-  readonly #knowledge: SourceKnowledge;
+export class MigrationOrderHandler {
+  readonly #dependencies: OrderDependencies;
   /**
    * The latest status of each migration attempt that a plan ordered: `moving` while it runs, and
    * then its result.
    */
-  readonly #reports = new Map<string, PlannedMigrationReport>();
+  readonly #reportByAttempt = new Map<string, PlannedMigrationReport>();
   /** For each VM that is migrating for a plan, the latest order received for that migration. */
-  readonly #orders = new Map<string, OrderedMigration>();
+  readonly #latestOrderByVm = new Map<string, OrderedMigration>();
 
   /** How often each VM's plan has asked for its cutover. */
   readonly #cutoverAttempts = new Map<string, number>();
 
-  constructor(known: SourceKnowledge) {
-    this.#knowledge = known;
+  constructor(known: OrderDependencies) {
+    this.#dependencies = known;
   }
 
   step(input: OrderInput): OrderStep {
@@ -118,13 +118,14 @@ export class Orders {
   }
 
   #onOrder({ migration, planner }: Order): OrderStep {
-    const { self, trustsPeers } = this.#knowledge;
+    const { self, trustsPeers } = this.#dependencies;
     // Under PBFT, an order from a malicious host could otherwise make the owner hand over its VM.
     if (planner !== self && !trustsPeers())
       return { effects: [], report: { type: 'failed', problem: untrustedPeerProblem(self) } };
-    const known = this.#reports.get(keyOf(migration)) ?? this.#existingStatus(migration);
+    const known =
+      this.#reportByAttempt.get(attemptKeyOf(migration)) ?? this.#existingStatus(migration);
     if (known?.type === 'moving') return this.#updateRunningMigration(migration);
-    this.#orders.delete(migration.vm);
+    this.#latestOrderByVm.delete(migration.vm);
     if (known !== null) return { effects: [], report: known };
     if (migration.isWithdrawn)
       return {
@@ -132,7 +133,7 @@ export class Orders {
         report: this.#storeReport(migration, destinationLostReport(migration)),
       };
     if (migration.hold === 'cancel') return { effects: [], report: { type: 'busy' } };
-    this.#orders.set(migration.vm, migration);
+    this.#latestOrderByVm.set(migration.vm, migration);
     return {
       effects: [{ type: 'migrate' }],
       report: this.#storeReport(migration, { type: 'moving' }),
@@ -143,16 +144,19 @@ export class Orders {
     migration: OrderedMigration,
     outcome: Outcome<PlacementProblem | null>,
   ): PlannedMigrationReport {
-    assert(this.#reports.get(keyOf(migration))?.type === 'moving', 'only a running migration ends');
+    assert(
+      this.#reportByAttempt.get(attemptKeyOf(migration))?.type === 'moving',
+      'only a running migration ends',
+    );
     this.#cutoverAttempts.delete(migration.vm);
-    const wasWithdrawn = this.#orders.get(migration.vm)?.isWithdrawn === true;
-    this.#orders.delete(migration.vm);
+    const wasWithdrawn = this.#latestOrderByVm.get(migration.vm)?.isWithdrawn === true;
+    this.#latestOrderByVm.delete(migration.vm);
     if (outcome.ok) return this.#storeReport(migration, completedReport(outcome.value));
     if (wasWithdrawn) return this.#storeReport(migration, destinationLostReport(migration));
     const { code, message, hint } = outcome.error;
     if (code === 'ERR_DWCP_LIMIT') {
       // The host has reached its limit on concurrent migrations.
-      this.#reports.delete(keyOf(migration));
+      this.#reportByAttempt.delete(attemptKeyOf(migration));
       return { type: 'busy' };
     }
     return this.#storeReport(migration, { type: 'failed', problem: { code, message, hint } });
@@ -161,7 +165,7 @@ export class Orders {
   #updateRunningMigration(migration: OrderedMigration): OrderStep {
     const effects = this.#applyOrderChanges(migration);
     const heldMigration =
-      migration.hold === undefined ? undefined : this.#knowledge.held(migration.vm);
+      migration.hold === undefined ? undefined : this.#dependencies.heldMigrationOf(migration.vm);
     if (heldMigration === undefined) return { effects, report: { type: 'moving' } };
     const hold = heldMigration.isHolding && { hold: { downtimeMs: heldMigration.downtimeMs } };
     return {
@@ -179,7 +183,11 @@ export class Orders {
     if (hold === 'cancel') return [{ type: 'cancel', migrationId }];
     if (hold !== 'cutover' || isCuttingOver || downtimeMs === null) return [];
     const attempts = this.#cutoverAttempts.get(vm) ?? 0;
-    if (attempts >= CUTOVERS_MIN && problem !== null && !TRANSIENT_ERROR_CODES.has(problem.code)) {
+    if (
+      attempts >= CUTOVER_ATTEMPTS_MIN &&
+      problem !== null &&
+      !TRANSIENT_ERROR_CODES.has(problem.code)
+    ) {
       return [{ type: 'giveUp', migrationId, problem }];
     }
     this.#cutoverAttempts.set(vm, attempts + 1);
@@ -192,14 +200,15 @@ export class Orders {
    * limit` is not overwritten.
    */
   #applyOrderChanges(migration: OrderedMigration): readonly OrderEffect[] {
-    const migrationId = this.#knowledge.guest(migration.vm)?.migrationId ?? null;
-    const before = this.#orders.get(migration.vm);
-    if (migrationId === null || before?.isWithdrawn === true) return [];
-    this.#orders.set(migration.vm, migration);
+    const migrationId = this.#dependencies.guest(migration.vm)?.migrationId ?? null;
+    const previousOrder = this.#latestOrderByVm.get(migration.vm);
+    if (migrationId === null || previousOrder?.isWithdrawn === true) return [];
+    this.#latestOrderByVm.set(migration.vm, migration);
     // A restarted agent has forgotten which plan and operator requested the migration.
-    const effects: OrderEffect[] = before === undefined ? [{ type: 'attribute', migrationId }] : [];
+    const effects: OrderEffect[] =
+      previousOrder === undefined ? [{ type: 'attribute', migrationId }] : [];
     if (migration.isWithdrawn) return [...effects, { type: 'cancel', migrationId }];
-    if (migration.maxBandwidth === (before?.maxBandwidth ?? 0)) return effects;
+    if (migration.maxBandwidth === (previousOrder?.maxBandwidth ?? 0)) return effects;
     return [...effects, { type: 'limit', migrationId }];
   }
 
@@ -208,16 +217,17 @@ export class Orders {
    * an agent restart. Null if the migration should start now.
    */
   #existingStatus({ vm, to, hold }: OrderedMigration): PlannedMigrationReport | null {
-    const heldMigration = this.#knowledge.held(vm);
+    const heldMigration = this.#dependencies.heldMigrationOf(vm);
     if (heldMigration !== undefined) {
       // A plan must not cut over or cancel a migration that somebody else holds.
-      const mayBeOurs = hold !== undefined && heldMigration.to === to && heldMigration.isInherited;
+      const mayBeOurs =
+        hold !== undefined && heldMigration.to === to && heldMigration.predatesAgentStart;
       return { type: mayBeOurs ? 'moving' : 'busy' };
     }
-    const entry = this.#knowledge.entry(vm);
-    const guest = this.#knowledge.guest(vm);
+    const entry = this.#dependencies.ownershipOf(vm);
+    const guest = this.#dependencies.guest(vm);
     if (guest === undefined && entry?.owner === to)
-      return completedReport(this.#knowledge.difference(vm));
+      return completedReport(this.#dependencies.verificationProblemOf(vm));
     if (guest === undefined || guest.migrationId === null) return null;
     return { type: entry?.migration?.to === to || entry?.owner === to ? 'moving' : 'busy' };
   }
@@ -226,10 +236,10 @@ export class Orders {
     migration: OrderedMigration,
     report: PlannedMigrationReport,
   ): PlannedMigrationReport {
-    this.#reports.set(keyOf(migration), report);
-    for (const [key, { type }] of this.#reports) {
-      if (this.#reports.size <= REPORTS_MAX) break;
-      if (type !== 'moving') this.#reports.delete(key);
+    this.#reportByAttempt.set(attemptKeyOf(migration), report);
+    for (const [key, { type }] of this.#reportByAttempt) {
+      if (this.#reportByAttempt.size <= REPORTS_KEPT_MAX) break;
+      if (type !== 'moving') this.#reportByAttempt.delete(key);
     }
     return report;
   }
@@ -257,6 +267,6 @@ function destinationLostReport({ to }: OrderedMigration): PlannedMigrationReport
   };
 }
 
-function keyOf({ planId, retries, vm }: Attempt): string {
+function attemptKeyOf({ planId, retries, vm }: MigrationAttempt): string {
   return `${planId} ${retries} ${vm}`;
 }

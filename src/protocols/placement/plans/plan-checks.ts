@@ -10,10 +10,10 @@ import { assert } from '../../../util/assert.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { type Cluster, hostOf, type MigrationRoute } from '../cluster.ts';
-import { CHECK_RULE, checkRefusal } from '../host-rules.ts';
-import { type PlannedSteps, plan, type Step } from '../planning.ts';
-import { timetable } from '../schedule/timetable.ts';
+import { type Cluster, findHostFacts, type MigrationRoute } from '../cluster.ts';
+import { DRY_RUN_RULE_NAME, dryRunRefusal } from '../host-rules.ts';
+import { type PlannedStep, type PlannedSteps, plan } from '../planning.ts';
+import { estimateTimetable } from '../schedule/timetable.ts';
 import { TRANSIENT_ERROR_CODES } from './plan-run.ts';
 
 export type CheckReport =
@@ -27,10 +27,10 @@ export type CheckReport =
 
 export type ChecksInput =
   | { readonly type: 'begin' | 'timeout' }
-  | { readonly type: 'report'; readonly way: MigrationRoute; readonly report: CheckReport };
+  | { readonly type: 'report'; readonly route: MigrationRoute; readonly report: CheckReport };
 
 export type ChecksEffect =
-  | { readonly type: 'check'; readonly way: MigrationRoute }
+  | { readonly type: 'check'; readonly route: MigrationRoute }
   | { readonly type: 'propose'; readonly planned: PlannedSteps };
 
 type Phase = 'new' | 'checking' | 'ended';
@@ -38,17 +38,17 @@ type Phase = 'new' | 'checking' | 'ended';
 const TRANSITIONS: Transitions<Phase> = { new: ['checking'], checking: ['ended'], ended: [] };
 
 /** Each check starts a QEMU. More at once starve the agent of a small host, which costs an election. */
-export const CONCURRENT_CHECKS_MAX = 3;
+export const CONCURRENT_DRY_RUNS_MAX = 3;
 
-export class PlanChecks {
+export class PlanDryRuns {
   readonly #phases = new Phases<Phase>('the checks of a plan', TRANSITIONS, 'new');
   readonly #goal: PlanGoal;
   readonly #cluster: Cluster;
   #planned: PlannedSteps;
-  readonly #pending = new Set<string>();
-  readonly #reports = new Map<string, CheckReport>();
+  readonly #pendingRouteKeys = new Set<string>();
+  readonly #reportByRoute = new Map<string, CheckReport>();
   /** For each VM, the hosts that are ruled out, with the reasons. */
-  readonly #refused = new Map<string, Map<string, string>>();
+  readonly #refusedHostsByVm = new Map<string, Map<string, string>>();
 
   constructor(goal: PlanGoal, cluster: Cluster, planned: PlannedSteps) {
     this.#goal = goal;
@@ -60,8 +60,8 @@ export class PlanChecks {
     if (input.type === 'begin') this.#phases.enter('checking');
     if (!this.#phases.is('checking')) return [];
     if (input.type === 'report') {
-      if (!this.#pending.delete(keyOf(input.way))) return [];
-      this.#reports.set(keyOf(input.way), input.report);
+      if (!this.#pendingRouteKeys.delete(routeKeyOf(input.route))) return [];
+      this.#reportByRoute.set(routeKeyOf(input.route), input.report);
     }
     do {
       const checks = input.type === 'timeout' ? null : this.#nextChecks();
@@ -73,27 +73,32 @@ export class PlanChecks {
 
   /** Null once every migration of the plan has its report. */
   #nextChecks(): readonly ChecksEffect[] | null {
-    const open = this.#planned.steps.filter(
-      (route) => canCheck(this.#cluster, route) && !this.#reports.has(keyOf(route)),
+    const uncheckedRoutes = this.#planned.steps.filter(
+      (route) =>
+        supportsDryRun(this.#cluster, route) && !this.#reportByRoute.has(routeKeyOf(route)),
     );
-    if (open.length === 0) return null;
-    const due = open.filter((route) => !this.#pending.has(keyOf(route)));
-    return due.slice(0, CONCURRENT_CHECKS_MAX - this.#pending.size).map(({ vm, from, to }) => {
-      this.#pending.add(keyOf({ vm, from, to }));
-      return { type: 'check', way: { vm, from, to } };
-    });
+    if (uncheckedRoutes.length === 0) return null;
+    const unstartedRoutes = uncheckedRoutes.filter(
+      (route) => !this.#pendingRouteKeys.has(routeKeyOf(route)),
+    );
+    return unstartedRoutes
+      .slice(0, CONCURRENT_DRY_RUNS_MAX - this.#pendingRouteKeys.size)
+      .map(({ vm, from, to }) => {
+        this.#pendingRouteKeys.add(routeKeyOf({ vm, from, to }));
+        return { type: 'check', route: { vm, from, to } };
+      });
   }
 
   /** Rules out the migrations that cannot be, and plans without them. False if there are none. */
   #tryReplan(): boolean {
-    const takenBytes = new Map<string, number>();
+    const diskBytesByHost = new Map<string, number>();
     let isChanged = false;
     for (const route of this.#planned.steps) {
-      const reason = this.#refusalReason(route, takenBytes);
+      const reason = this.#refusalReason(route, diskBytesByHost);
       if (reason === null) continue;
-      const hosts = this.#refused.get(route.vm) ?? new Map<string, string>();
+      const hosts = this.#refusedHostsByVm.get(route.vm) ?? new Map<string, string>();
       assert(!hosts.has(route.to), 'a plan avoids the hosts that were ruled out');
-      this.#refused.set(route.vm, hosts.set(route.to, reason));
+      this.#refusedHostsByVm.set(route.vm, hosts.set(route.to, reason));
       isChanged = true;
     }
     if (!isChanged) return false;
@@ -103,9 +108,9 @@ export class PlanChecks {
     return true;
   }
 
-  /** `takenBytes` has each host's disk space that earlier migrations of the plan take. */
-  #refusalReason(route: MigrationRoute, takenBytes: Map<string, number>): string | null {
-    const report = this.#reports.get(keyOf(route));
+  /** `diskBytesByHost` has each host's disk space that earlier migrations of the plan take. */
+  #refusalReason(route: MigrationRoute, diskBytesByHost: Map<string, number>): string | null {
+    const report = this.#reportByRoute.get(routeKeyOf(route));
     if (report === undefined) return null;
     if (report.type === 'refused') {
       const { message, hint } = report.problem;
@@ -113,12 +118,12 @@ export class PlanChecks {
       return hint === null ? message : `${message}. ${hint}`;
     }
     const { neededBytes = 0, roomBytes: availableBytes = 0 } = report.space ?? {};
-    const reservedBytes = takenBytes.get(route.to) ?? 0;
+    const reservedBytes = diskBytesByHost.get(route.to) ?? 0;
     if (neededBytes > 0 && reservedBytes > 0 && reservedBytes + neededBytes > availableBytes) {
       const freeText = formatBytes(Math.max(0, availableBytes - reservedBytes));
       return `its disks need ${formatBytes(neededBytes)}, and the plan's other VMs leave ${freeText}`;
     }
-    takenBytes.set(route.to, reservedBytes + neededBytes);
+    diskBytesByHost.set(route.to, reservedBytes + neededBytes);
     return null;
   }
 
@@ -136,14 +141,14 @@ export class PlanChecks {
   #clusterWithCheckResults(): Cluster {
     const diskBytes = new Map<string, number>();
     for (const route of this.#planned.steps) {
-      const report = this.#reports.get(keyOf(route));
+      const report = this.#reportByRoute.get(routeKeyOf(route));
       if (report?.type === 'passed') diskBytes.set(route.vm, report.diskBytes);
     }
     const hosts = this.#cluster.hosts.map((host) => ({
       ...host,
       vms: host.vms.map((vm) => ({
         ...vm,
-        refusedBy: this.#refused.get(vm.name),
+        refusedBy: this.#refusedHostsByVm.get(vm.name),
         diskBytes: diskBytes.get(vm.name),
       })),
     }));
@@ -152,14 +157,14 @@ export class PlanChecks {
 
   #result(): PlannedSteps {
     const { steps, stays } = this.#planned;
-    const estimates = timetable(steps, this.#clusterWithCheckResults(), this.#goal);
+    const estimates = estimateTimetable(steps, this.#clusterWithCheckResults(), this.#goal);
     const plannedVms = new Set([...steps, ...stays].map(({ vm }) => vm));
     // Only an evacuation lists every VM that stays. Other plans just choose another VM, or none.
-    const passedOver = [...this.#refused]
+    const skippedVms = [...this.#refusedHostsByVm]
       .filter(([vm]) => !plannedVms.has(vm))
       .map(([vm, hosts]): StayingVm => {
-        const refusals = [...hosts].map(([host, reason]) => ({ host, ...checkRefusal(reason) }));
-        return { vm, refusals, conflict: [CHECK_RULE] };
+        const refusals = [...hosts].map(([host, reason]) => ({ host, ...dryRunRefusal(reason) }));
+        return { vm, refusals, conflict: [DRY_RUN_RULE_NAME] };
       });
     return {
       ...this.#planned,
@@ -168,15 +173,15 @@ export class PlanChecks {
         estimate: estimates[at],
         ...this.#findings(step),
       })),
-      stays: [...stays, ...passedOver],
+      stays: [...stays, ...skippedVms],
     };
   }
 
-  #findings(route: MigrationRoute): Pick<Step, 'problem' | 'warnings'> {
-    const report = this.#reports.get(keyOf(route));
+  #findings(route: MigrationRoute): Pick<PlannedStep, 'problem' | 'warnings'> {
+    const report = this.#reportByRoute.get(routeKeyOf(route));
     if (report?.type === 'passed')
       return report.warnings?.length ? { warnings: report.warnings } : {};
-    if (!canCheck(this.#cluster, route)) return {};
+    if (!supportsDryRun(this.#cluster, route)) return {};
     const { code = 'ERR_DWCP_TIMEOUT', message = 'there was no time' } = report?.problem ?? {};
     const hint = `Check it with: dwcp migrate ${shellQuote(route.vm)} --to ${route.to} --check`;
     return { problem: { code, message: `the migration could not be checked: ${message}`, hint } };
@@ -185,10 +190,10 @@ export class PlanChecks {
 
 const NO_CAPACITY_CODE = 'ERR_DWCP_NO_ROOM';
 
-export function canCheck(cluster: Cluster, { vm, from }: MigrationRoute): boolean {
-  return hostOf(cluster, from)?.vms.find(({ name }) => name === vm)?.canCheck === true;
+export function supportsDryRun(cluster: Cluster, { vm, from }: MigrationRoute): boolean {
+  return findHostFacts(cluster, from)?.vms.find(({ name }) => name === vm)?.canCheck === true;
 }
 
-function keyOf({ vm, from, to }: MigrationRoute): string {
+function routeKeyOf({ vm, from, to }: MigrationRoute): string {
   return JSON.stringify([vm, from, to]);
 }

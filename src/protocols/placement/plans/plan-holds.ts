@@ -8,35 +8,36 @@ import type { HeldMove, PlacementProblem, Plan, PlannedMove } from '../../../por
 export const HOLD_ORDERS = ['keep', 'cutover', 'cancel'] as const;
 export type HoldOrder = (typeof HOLD_ORDERS)[number];
 
-const DEFERRED_HINT = 'The plan migrates this VM after its cutover, without a copy made earlier.';
+const DEFERRED_TO_CUTOVER_HINT =
+  'The plan migrates this VM after its cutover, without a copy made earlier.';
 
 export class PlanHolds {
   /** The migrations that have made their copy, and so leave their link to others. */
-  readonly #idle = new Map<string, HeldMove>();
-  readonly #released = new Set<string>();
+  readonly #idleHoldByVm = new Map<string, HeldMove>();
+  readonly #vmsCuttingOver = new Set<string>();
 
   onHoldReported(vm: string, hold: HeldMove): void {
-    if (!this.#released.has(vm)) this.#idle.set(vm, hold);
+    if (!this.#vmsCuttingOver.has(vm)) this.#idleHoldByVm.set(vm, hold);
   }
 
   idle(vm: string): HeldMove | undefined {
-    return this.#idle.get(vm);
+    return this.#idleHoldByVm.get(vm);
   }
 
   release(vm: string): void {
-    this.#idle.delete(vm);
-    this.#released.add(vm);
+    this.#idleHoldByVm.delete(vm);
+    this.#vmsCuttingOver.add(vm);
   }
 
   /** Called when an attempt to migrate the VM has ended. */
   forget(vm: string): void {
-    this.#idle.delete(vm);
-    this.#released.delete(vm);
+    this.#idleHoldByVm.delete(vm);
+    this.#vmsCuttingOver.delete(vm);
   }
 
   orderFor(vm: string, plan: Plan): { readonly hold?: HoldOrder } {
     if (!isHoldPlan(plan)) return {};
-    if (this.#released.has(vm)) return { hold: 'cutover' };
+    if (this.#vmsCuttingOver.has(vm)) return { hold: 'cutover' };
     return { hold: plan.state === 'stopping' ? 'cancel' : 'keep' };
   }
 }
@@ -51,9 +52,9 @@ export function awaitsCutover(plan: Plan): boolean {
 
 /** The problem of a migration that cannot be held, and so waits for the plan's cutover. */
 export function deferredProblem(message: string): PlacementProblem {
-  return { code: 'ERR_DWCP_UNSUPPORTED', message, hint: DEFERRED_HINT };
+  return { code: 'ERR_DWCP_UNSUPPORTED', message, hint: DEFERRED_TO_CUTOVER_HINT };
 }
 
-export function isDeferred({ problem }: PlannedMove): boolean {
-  return problem?.hint === DEFERRED_HINT;
+export function isDeferredToCutover({ problem }: PlannedMove): boolean {
+  return problem?.hint === DEFERRED_TO_CUTOVER_HINT;
 }

@@ -5,26 +5,26 @@
  */
 import type { HeldMove, PlacementProblem, Plan, PlannedMove } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
-import { isUnholdable } from '../../migration/unholdable.ts';
+import { isHoldRefusal } from '../../migration/unholdable.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import {
   type Cluster,
-  heldBytes,
-  hostOf,
+  findHostFacts,
+  heldMigrationBytes,
   hostOfVm,
   type MigrationRoute,
-  openMigrations,
+  migrationsInProgress,
 } from '../cluster.ts';
-import { Demands } from '../schedule/demands.ts';
-import { Traffic } from '../schedule/traffic.ts';
+import { DemandEstimator } from '../schedule/demands.ts';
+import { MigrationScheduler } from '../schedule/traffic.ts';
 import {
   awaitsCutover,
   deferredProblem,
   type HoldOrder,
-  isDeferred,
+  isDeferredToCutover,
   PlanHolds,
 } from './plan-holds.ts';
-import { isOpen, StepCheck } from './step-check.ts';
+import { isMigrationUnfinished, PlanStepChecker } from './step-check.ts';
 
 export type PlanInput =
   | { readonly type: 'beat'; readonly nowUs: number; readonly cluster: Cluster }
@@ -75,17 +75,17 @@ const MIGRATION_TRANSITIONS: Transitions<PlannedMove['state']> = {
 /**
  * The timeout for an unreachable source. It is long, because only the source can migrate its VMs.
  */
-const SOURCE_TIMEOUT_US = 60_000_000;
+const SOURCE_SILENCE_TIMEOUT_US = 60_000_000;
 /** The timeout for an unreachable destination. It is short, because another host can replace it. */
-const DESTINATION_TIMEOUT_US = 15_000_000;
+const DESTINATION_SILENCE_TIMEOUT_US = 15_000_000;
 /** How long a plan waits for an unreachable source's result after the VM has arrived. */
-const VERDICT_TIMEOUT_US = 15_000_000;
+const SOURCE_RESULT_TIMEOUT_US = 15_000_000;
 /**
  * How long to wait before retrying or giving up on a migration. Hosts report changes in their load
  * with a delay, and a leader election takes a moment.
  */
-const SETTLE_US = 2_000_000;
-const RETRIES_MAX = 3;
+const RETRY_DELAY_US = 2_000_000;
+const MIGRATION_RETRIES_MAX = 3;
 /** Transient failures, after which the migration is retried. */
 export const TRANSIENT_ERROR_CODES: ReadonlySet<string> = new Set([
   'ERR_DWCP_PEER_UNREACHABLE',
@@ -120,7 +120,7 @@ export class PlanRun {
   }
 
   static begin(plan: Plan, operator: string): PlanRun {
-    return new PlanRun(withState({ ...plan, operator }, 'running'));
+    return new PlanRun(withPlanState({ ...plan, operator }, 'running'));
   }
 
   get plan(): Plan {
@@ -145,7 +145,7 @@ export class PlanRun {
     const orders = input.type === 'beat' ? this.#onTick(input.nowUs, input.cluster) : [];
     if (input.type === 'report') this.#onReport(input.vm, input.report);
     if (input.type === 'stop' && this.#plan.state === 'running') {
-      this.#plan = withState(this.#plan, 'stopping');
+      this.#plan = withPlanState(this.#plan, 'stopping');
     }
     if (input.type === 'cutover' && awaitsCutover(this.#plan)) {
       this.#plan = { ...this.#plan, isCutOver: true };
@@ -160,26 +160,29 @@ export class PlanRun {
       this.#migrationsInState('moving').length > 0 ||
       this.#plan.moves.some((migration) => this.#isDeferred(migration));
     if (this.#lastActiveUs === null || isActive) this.#lastActiveUs = nowUs;
-    for (const migration of this.#plan.moves.filter(isOpen)) this.#observe(migration, cluster);
-    const demands = new Demands(cluster, this.#plan.goal.assumedBytesPerSec);
-    const traffic = new Traffic(demands);
+    for (const migration of this.#plan.moves.filter(isMigrationUnfinished))
+      this.#observe(migration, cluster);
+    const demands = new DemandEstimator(cluster, this.#plan.goal.assumedBytesPerSec);
+    const traffic = new MigrationScheduler(demands);
     const startedKeys = new Set(
-      [...this.#migrationsInState('moving'), ...this.#migrationsInState('moved')].map(keyOf),
+      [...this.#migrationsInState('moving'), ...this.#migrationsInState('moved')].map(
+        sourceAndVmKeyOf,
+      ),
     );
     // An interrupted post-copy may never end, although its destination already owns the VM.
-    const isOverdue = nowUs - this.#lastActiveUs >= SOURCE_TIMEOUT_US;
+    const isOverdue = nowUs - this.#lastActiveUs >= SOURCE_SILENCE_TIMEOUT_US;
     const isOver = ({ vm, to }: MigrationRoute): boolean =>
       isOverdue && cluster.ownerOf?.(vm) === to;
-    const others = openMigrations(cluster).filter(
-      (route) => !startedKeys.has(keyOf(route)) && !isOver(route),
+    const otherMigrations = migrationsInProgress(cluster).filter(
+      (route) => !startedKeys.has(sourceAndVmKeyOf(route)) && !isOver(route),
     );
     const running = this.#migrationsInState('moving').map((migration) => ({
       move: migration,
       demand: demands.demandOf(migration),
     }));
     const isIdle = ({ vm }: MigrationRoute): boolean => this.#holds.idle(vm) !== undefined;
-    for (const route of others)
-      if (heldBytes(cluster, route) === 0) traffic.add(demands.demandOf(route));
+    for (const route of otherMigrations)
+      if (heldMigrationBytes(cluster, route) === 0) traffic.add(demands.demandOf(route));
     for (const { move: migration, demand } of running) if (!isIdle(migration)) traffic.add(demand);
     const isCutOver = this.#plan.isCutOver === true && this.#plan.state === 'running';
     // Cutovers take turns on a link, as migrations do, so that each has its predicted downtime.
@@ -192,7 +195,8 @@ export class PlanRun {
     for (const migration of this.#migrationsInState('waiting')) {
       if (this.#isDeferred(migration)) continue;
       const demand = demands.demandOf(migration);
-      const mustWait = this.#mustWait(migration) || others.some(({ vm }) => vm === migration.vm);
+      const mustWait =
+        this.#mustWait(migration) || otherMigrations.some(({ vm }) => vm === migration.vm);
       if (mustWait || (!this.#isLost(migration.to) && !traffic.admits(demand))) isQueued = true;
       else if (this.#tryBegin(migration, cluster)) {
         if (isCutOver) this.#holds.release(migration.vm);
@@ -213,13 +217,13 @@ export class PlanRun {
   }
 
   #isDeferred(migration: PlannedMove): boolean {
-    return awaitsCutover(this.#plan) && isDeferred(migration);
+    return awaitsCutover(this.#plan) && isDeferredToCutover(migration);
   }
 
   /** Tracks unreachable hosts, and ends a migration whose source will never report. */
   #observe({ vm, from, to, state }: PlannedMove, cluster: Cluster): void {
     for (const host of [from, to]) {
-      if (hostOf(cluster, host) !== undefined) this.#silentSinceUs.delete(host);
+      if (findHostFacts(cluster, host) !== undefined) this.#silentSinceUs.delete(host);
       else if (!this.#silentSinceUs.has(host)) this.#silentSinceUs.set(host, this.#nowUs);
     }
     if (state === 'moving' && !this.#silentSinceUs.has(from)) return;
@@ -228,12 +232,12 @@ export class PlanRun {
     if (host !== from && isOwner) {
       if (state === 'waiting') return this.#change(vm, { state: 'moved', to: host, problem: null });
       // Only the source knows whether the VM arrived unchanged, so it gets time to return.
-      if (this.#silenceUs(from) < VERDICT_TIMEOUT_US) return;
+      if (this.#silenceUs(from) < SOURCE_RESULT_TIMEOUT_US) return;
       return this.#change(vm, { state: 'moved', to: host, problem: unverifiedProblem(vm, from) });
     }
     // A held migration outlasts its agent, so its source has until the cutover to return.
     const isHeld = awaitsCutover(this.#plan) && this.#holds.idle(vm) !== undefined;
-    if (isHeld || this.#silenceUs(from) < SOURCE_TIMEOUT_US) return;
+    if (isHeld || this.#silenceUs(from) < SOURCE_SILENCE_TIMEOUT_US) return;
     this.#fail(
       vm,
       'ERR_DWCP_PEER_UNREACHABLE',
@@ -251,18 +255,18 @@ export class PlanRun {
    * make it legal, and then gets another destination or fails.
    */
   #tryBegin({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
-    if (awaitsCutover(this.#plan) && hostOf(cluster, from)?.canHold !== true) {
+    if (awaitsCutover(this.#plan) && findHostFacts(cluster, from)?.canHold !== true) {
       const problem = deferredProblem(
         `"${from}" runs an older release, which cannot hold a migration`,
       );
       this.#change(vm, { problem });
       return false;
     }
-    const check = new StepCheck(this.#plan, cluster);
-    const unfit = this.#refusingHosts.get(vm) ?? [];
-    const isStuck = this.#nowUs - (this.#lastActiveUs ?? 0) >= SETTLE_US;
-    if (unfit.includes(to)) {
-      const next = check.alternativeHost(vm, unfit);
+    const check = new PlanStepChecker(this.#plan, cluster);
+    const refusingHosts = this.#refusingHosts.get(vm) ?? [];
+    const isStuck = this.#nowUs - (this.#lastActiveUs ?? 0) >= RETRY_DELAY_US;
+    if (refusingHosts.includes(to)) {
+      const next = check.alternativeHost(vm, refusingHosts);
       // The source's last report may still show the VM in the migration that was refused.
       const isBusy = hostOfVm(cluster, vm)?.vms.some(({ name, held }) => name === vm && held);
       if (next === undefined && isBusy && !isStuck) return false;
@@ -281,12 +285,12 @@ export class PlanRun {
     if (!isStuck && !this.#isLost(to)) return false;
     const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
     // Only an evacuation may switch to another destination. Other plans chose `to` on purpose.
-    const instead =
-      this.#plan.goal.type === 'evacuate' ? check.alternativeHost(vm, unfit) : undefined;
-    if (instead !== undefined) {
+    const alternativeHost =
+      this.#plan.goal.type === 'evacuate' ? check.alternativeHost(vm, refusingHosts) : undefined;
+    if (alternativeHost !== undefined) {
       this.#lastActiveUs = this.#nowUs;
       const problem = { code: 'ERR_DWCP_PLACEMENT', message, hint: null };
-      this.#change(vm, { to: instead, problem, estimate: undefined });
+      this.#change(vm, { to: alternativeHost, problem, estimate: undefined });
     } else if (isStuck && hostOfVm(cluster, vm) === undefined) {
       this.#fail(vm, 'ERR_DWCP_GUEST_UNKNOWN', `"${vm}" is not on "${from}" any more`);
     } else if (isStuck) this.#fail(vm, 'ERR_DWCP_PLACEMENT', message);
@@ -310,7 +314,7 @@ export class PlanRun {
     if (report.type === 'busy' || wasCancelled) return this.#change(vm, { state: 'waiting' });
     const { problem } = report;
     const retries = (migration.retries ?? 0) + 1;
-    if (isUnholdable(problem)) {
+    if (isHoldRefusal(problem)) {
       return this.#change(vm, {
         state: 'waiting',
         problem: deferredProblem(problem.message),
@@ -321,11 +325,11 @@ export class PlanRun {
       this.#refusingHosts.set(vm, [...(this.#refusingHosts.get(vm) ?? []), migration.to]);
       return this.#change(vm, { state: 'waiting', problem, retries });
     }
-    const mayPass = TRANSIENT_ERROR_CODES.has(problem.code) && retries <= RETRIES_MAX;
-    this.#retryAtUs.set(vm, this.#nowUs + retries * SETTLE_US);
+    const shouldRetry = TRANSIENT_ERROR_CODES.has(problem.code) && retries <= MIGRATION_RETRIES_MAX;
+    this.#retryAtUs.set(vm, this.#nowUs + retries * RETRY_DELAY_US);
     this.#change(
       vm,
-      mayPass ? { state: 'waiting', problem, retries } : { state: 'failed', problem },
+      shouldRetry ? { state: 'waiting', problem, retries } : { state: 'failed', problem },
     );
   }
 
@@ -334,7 +338,7 @@ export class PlanRun {
   }
 
   #isLost(destination: string): boolean {
-    return this.#silenceUs(destination) >= DESTINATION_TIMEOUT_US;
+    return this.#silenceUs(destination) >= DESTINATION_SILENCE_TIMEOUT_US;
   }
 
   #migrationsInState(wantedState: PlannedMove['state']): readonly PlannedMove[] {
@@ -348,7 +352,7 @@ export class PlanRun {
 
   #change(vm: string, change: Partial<PlannedMove>): void {
     const migrations = this.#plan.moves.map((migration) =>
-      migration.vm === vm ? withChange(migration, change) : migration,
+      migration.vm === vm ? updatedMigration(migration, change) : migration,
     );
     this.#plan = { ...this.#plan, moves: migrations };
   }
@@ -358,8 +362,8 @@ export class PlanRun {
       for (const { vm } of this.#migrationsInState('waiting'))
         this.#change(vm, { state: 'stopped' });
     }
-    const isOver = this.#plan.state !== 'ended' && !this.#plan.moves.some(isOpen);
-    if (isOver) this.#plan = withState(this.#plan, 'ended');
+    const isOver = this.#plan.state !== 'ended' && !this.#plan.moves.some(isMigrationUnfinished);
+    if (isOver) this.#plan = withPlanState(this.#plan, 'ended');
   }
 }
 
@@ -367,7 +371,7 @@ export class PlanRun {
  * Returns the plan in its new state, and asserts that the transition is allowed. The state is kept
  * in the plan object itself, because that object is what gets stored.
  */
-function withState(plan: Plan, state: Plan['state']): Plan {
+function withPlanState(plan: Plan, state: Plan['state']): Plan {
   new Phases('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
   return { ...plan, state };
 }
@@ -378,13 +382,13 @@ function unverifiedProblem(vm: string, from: string): PlacementProblem {
   return { code: 'ERR_DWCP_OUTCOME_UNKNOWN', message, hint };
 }
 
-function withChange(migration: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
+function updatedMigration(migration: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
   const { state } = change;
   if (state !== undefined)
     new Phases('a planned migration', MIGRATION_TRANSITIONS, migration.state).enter(state);
   return { ...migration, ...change };
 }
 
-function keyOf({ vm, from }: MigrationRoute): string {
+function sourceAndVmKeyOf({ vm, from }: MigrationRoute): string {
   return `${from} ${vm}`;
 }

@@ -4,18 +4,18 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import { unknownVmError } from '../../vms/errors.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, plan as planFor } from '../planning.ts';
-import type { Attempt, OrderedMigration } from './orders.ts';
+import type { MigrationAttempt, OrderedMigration } from './orders.ts';
 import { isHoldPlan } from './plan-holds.ts';
 import { type PlannedMigrationReport, PlanRun } from './plan-run.ts';
-import { isOpen } from './step-check.ts';
+import { isMigrationUnfinished } from './step-check.ts';
 
 /** How long a proposed plan may wait before it is run. */
 const PROPOSAL_TTL_US = 600_000_000;
-const PLANS_MAX = 64;
+const PLANS_KEPT_MAX = 64;
 
 interface Proposal {
   readonly plan: Plan;
-  readonly untilUs: number;
+  readonly expiresAtUs: number;
 }
 
 export interface PlanOrder {
@@ -44,10 +44,14 @@ export class PlanTable {
    * Summarises each unfinished plan for planners on other hosts: which hosts it empties and fills.
    */
   running(): readonly RunningPlan[] {
-    const open = this.list().filter(({ state }) => state !== 'ended');
-    return open.map(({ id, goal, moves: migrations }) => {
+    const unfinishedPlans = this.list().filter(({ state }) => state !== 'ended');
+    return unfinishedPlans.map(({ id, goal, moves: migrations }) => {
       const leaving = goal.type === 'evacuate' ? [goal.subject] : [];
-      return { id, leaving, into: [...new Set(migrations.filter(isOpen).map(({ to }) => to))] };
+      return {
+        id,
+        leaving,
+        into: [...new Set(migrations.filter(isMigrationUnfinished).map(({ to }) => to))],
+      };
     });
   }
 
@@ -71,15 +75,15 @@ export class PlanTable {
       ...rest,
       moves: steps.map((step) => ({ problem: null, ...step, state: 'waiting' })),
     };
-    this.#proposals.set(id, { plan, untilUs: nowUs + PROPOSAL_TTL_US });
-    trim(this.#proposals, () => true);
+    this.#proposals.set(id, { plan, expiresAtUs: nowUs + PROPOSAL_TTL_US });
+    evictOldestPlans(this.#proposals, () => true);
     return plan;
   }
 
   run(id: string, operator: string, cluster: Cluster, nowUs: number): Outcome<Plan> {
     const proposal = this.#proposals.get(id);
     this.#proposals.delete(id);
-    if (proposal === undefined || proposal.untilUs < nowUs) {
+    if (proposal === undefined || proposal.expiresAtUs < nowUs) {
       const hint =
         'A migration plan can be run once, within ten minutes of being made. Repeat the command that made it to get a new one.';
       return failed(
@@ -90,11 +94,11 @@ export class PlanTable {
         ),
       );
     }
-    const clash = conflictingPlanError(proposal.plan.goal, cluster);
-    if (clash !== null) return failed(clash);
+    const conflictError = conflictingPlanError(proposal.plan.goal, cluster);
+    if (conflictError !== null) return failed(conflictError);
     const run = PlanRun.begin(proposal.plan, operator);
     this.#runs.set(id, run);
-    trim(this.#runs, ({ plan }) => plan.state === 'ended');
+    evictOldestPlans(this.#runs, ({ plan }) => plan.state === 'ended');
     return succeeded(run.plan);
   }
 
@@ -153,7 +157,11 @@ export class PlanTable {
     });
   }
 
-  report(from: string, { planId, vm, retries }: Attempt, report: PlannedMigrationReport): void {
+  report(
+    from: string,
+    { planId, vm, retries }: MigrationAttempt,
+    report: PlannedMigrationReport,
+  ): void {
     const run = this.#runs.get(planId);
     const migration = run?.plan.moves.find((each) => each.vm === vm);
     // Accept reports only from the migration's source, and only about the current attempt.
@@ -165,8 +173,8 @@ export class PlanTable {
 export function searchPlan(goal: PlanGoal, cluster: Cluster): Outcome<PlannedSteps> {
   const planned = planFor(goal, cluster);
   if (planned === null) return failed(unknownSubjectError(goal, cluster));
-  const clash = conflictingPlanError(goal, cluster);
-  return clash === null ? succeeded(planned) : failed(clash);
+  const conflictError = conflictingPlanError(goal, cluster);
+  return conflictError === null ? succeeded(planned) : failed(conflictError);
 }
 
 /**
@@ -209,9 +217,9 @@ function unknownSubjectError(
 }
 
 /** Keeps the table within its limit by dropping the oldest entries that `isEvictable` allows. */
-function trim<T>(table: Map<string, T>, isEvictable: (entry: T) => boolean): void {
+function evictOldestPlans<T>(table: Map<string, T>, isEvictable: (entry: T) => boolean): void {
   for (const [id, entry] of table) {
-    if (table.size <= PLANS_MAX) return;
+    if (table.size <= PLANS_KEPT_MAX) return;
     if (isEvictable(entry)) table.delete(id);
   }
 }

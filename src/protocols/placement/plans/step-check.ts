@@ -7,29 +7,32 @@ import { PlacementChecker } from '../checker.ts';
 import {
   type Cluster,
   EMPTY_VM,
-  heldBytes,
+  heldMigrationBytes,
   type MigrationRoute,
-  openMigrations,
+  migrationsInProgress,
 } from '../cluster.ts';
 import { rankHosts } from '../verdicts.ts';
 
-export class StepCheck {
+export class PlanStepChecker {
   readonly #plan: Plan;
   readonly #cluster: Cluster;
   readonly #checkerWithoutRunning: PlacementChecker;
   readonly #checkerWithRunning: PlacementChecker;
 
   constructor(plan: Plan, cluster: Cluster) {
-    const inState = (wantedState: PlannedMove['state']): readonly PlannedMove[] =>
+    const migrationsInState = (wantedState: PlannedMove['state']): readonly PlannedMove[] =>
       plan.moves.filter(({ state }) => state === wantedState);
     const options = { planId: plan.id, goal: plan.goal };
     this.#plan = plan;
     // Treat the plan's finished migrations as done, even if the hosts' last load reports do not
     // show them yet.
-    this.#cluster = clusterAfter(inState('moved'), cluster);
+    this.#cluster = clusterAfterMigrations(migrationsInState('moved'), cluster);
     this.#checkerWithoutRunning = new PlacementChecker(this.#cluster, options);
-    const underWay = [...openMigrations(cluster), ...inState('moving')];
-    this.#checkerWithRunning = new PlacementChecker(clusterAfter(underWay, this.#cluster), options);
+    const underWay = [...migrationsInProgress(cluster), ...migrationsInState('moving')];
+    this.#checkerWithRunning = new PlacementChecker(
+      clusterAfterMigrations(underWay, this.#cluster),
+      options,
+    );
   }
 
   /** Why `vm` may not go to `to`, or null. */
@@ -54,7 +57,7 @@ export class StepCheck {
     const [index, host] = [checker.vm(vm), checker.host(to)];
     if (index === undefined || host === undefined) return 'the host does not answer';
     const targets = new Map<number, number>();
-    for (const migration of this.#plan.moves.filter(isOpen)) {
+    for (const migration of this.#plan.moves.filter(isMigrationUnfinished)) {
       const [member, target] = [checker.vm(migration.vm), checker.host(migration.to)];
       // If another planned migration's destination is gone, assume that its VM will go to `to`.
       if (member !== undefined) targets.set(member, target ?? host);
@@ -63,7 +66,7 @@ export class StepCheck {
   }
 }
 
-export function isOpen({ state }: PlannedMove): boolean {
+export function isMigrationUnfinished({ state }: PlannedMove): boolean {
   return state === 'waiting' || state === 'moving';
 }
 
@@ -71,26 +74,30 @@ export function isOpen({ state }: PlannedMove): boolean {
  * The cluster as it will be after the migrations in `routes`. A VM that is on neither the source nor
  * the destination of its migration stays where it is.
  */
-function clusterAfter(
+function clusterAfterMigrations(
   routes: readonly (MigrationRoute & { readonly memoryBytes: number })[],
   cluster: Cluster,
 ): Cluster {
-  const seen = new Map(
+  const locationByVm = new Map(
     cluster.hosts.flatMap(({ name: host, vms }) => vms.map((vm) => [vm.name, { host, vm }])),
   );
-  const due = routes.filter(({ vm, from, to }) => [from, to].includes(seen.get(vm)?.host ?? from));
-  const byVm = new Map(due.map((route) => [route.vm, route]));
+  const applicableRoutes = routes.filter(({ vm, from, to }) =>
+    [from, to].includes(locationByVm.get(vm)?.host ?? from),
+  );
+  const routeByVm = new Map(applicableRoutes.map((route) => [route.vm, route]));
   const hosts = cluster.hosts.map((host) => {
-    const arrived = [...byVm.values()]
+    const arrived = [...routeByVm.values()]
       .filter(({ to }) => to === host.name)
-      .map(({ vm, memoryBytes }) => seen.get(vm)?.vm ?? { ...EMPTY_VM, name: vm, memoryBytes });
+      .map(
+        ({ vm, memoryBytes }) => locationByVm.get(vm)?.vm ?? { ...EMPTY_VM, name: vm, memoryBytes },
+      );
     // A VM that arrives takes the place of its held copy.
-    const freed = arrived.reduce(
-      (sum, { name: vm }) => sum + heldBytes(cluster, { vm, to: host.name }),
+    const freedBytes = arrived.reduce(
+      (sum, { name: vm }) => sum + heldMigrationBytes(cluster, { vm, to: host.name }),
       0,
     );
-    const vms = [...host.vms.filter(({ name }) => !byVm.has(name)), ...arrived];
-    return { ...host, memoryBytes: host.memoryBytes + freed, vms };
+    const vms = [...host.vms.filter(({ name }) => !routeByVm.has(name)), ...arrived];
+    return { ...host, memoryBytes: host.memoryBytes + freedBytes, vms };
   });
   return { ...cluster, hosts };
 }

@@ -4,7 +4,7 @@ import { estimateMigrationMs, steadyDirtyModel } from '../../forecast/duration.t
 import type { GuestProfile } from '../../forecast/migration-meter.ts';
 import type { Cluster, HostFacts, LinkRate, MigrationRoute } from '../cluster.ts';
 
-export interface Demand extends MigrationRoute {
+export interface BandwidthDemand extends MigrationRoute {
   readonly weight: number;
   /** Null if the link's rate is unknown. */
   readonly link: LinkRate | null;
@@ -22,16 +22,16 @@ export interface Demand extends MigrationRoute {
 /**
  * The share of a host's uplink that migrations may use. The rest is left for the VMs' own traffic.
  */
-const UPLINK_FRACTION = 0.9;
-const DOWNTIME_MS = 300;
+const MIGRATION_UPLINK_FRACTION = 0.9;
+const DEFAULT_DOWNTIME_MS = 300;
 /**
  * The overhead assumed for a VM that has never migrated: starting the destination QEMU, plus about
  * ten round trips.
  */
-const FIXED_MS = 200;
-const FIXED_ROUND_TRIPS = 10;
+const SETUP_OVERHEAD_MS = 200;
+const SETUP_ROUND_TRIPS = 10;
 
-export class Demands {
+export class DemandEstimator {
   readonly #rules: Cluster['rules'];
   readonly #hosts: ReadonlyMap<string, HostFacts>;
   readonly #profiles = new Map<string, GuestProfile>();
@@ -48,7 +48,7 @@ export class Demands {
     for (const { vm, profile } of oldestFirst) if (profile) this.#profiles.set(vm, profile);
   }
 
-  demandOf(route: MigrationRoute): Demand {
+  demandOf(route: MigrationRoute): BandwidthDemand {
     const { vm, from, to } = route;
     const { priority, maxDowntimeMs } = this.#rules.get(vm) ?? NO_RULES;
     const { filledBytes, codecGain, dirtyBytesPerSec, hotBytes, fixedMs } = this.#profile(route);
@@ -60,14 +60,14 @@ export class Demands {
       to,
       weight: PRIORITY_WEIGHTS[priority],
       link: this.#link(from, to),
-      uplinkBytesPerSec: uplink * UPLINK_FRACTION,
+      uplinkBytesPerSec: uplink * MIGRATION_UPLINK_FRACTION,
       floorBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
       durationMs: (bytesPerSec) => {
         const copyingMs = estimateMigrationMs({
           bytes: filledBytes + diskBytes,
           bytesPerSec: bytesPerSec * codecGain,
           dirtiedBytesAfter: steadyDirtyModel(dirtyBytesPerSec, hotBytes),
-          maxDowntimeMs: maxDowntimeMs ?? DOWNTIME_MS,
+          maxDowntimeMs: maxDowntimeMs ?? DEFAULT_DOWNTIME_MS,
         });
         return copyingMs === null ? null : copyingMs + fixedMs;
       },
@@ -97,13 +97,13 @@ export class Demands {
       codecGain: 1,
       dirtyBytesPerSec: 0,
       hotBytes: memoryBytes,
-      fixedMs: FIXED_MS + FIXED_ROUND_TRIPS * (host?.roundTripsMs[to] ?? 0),
+      fixedMs: SETUP_OVERHEAD_MS + SETUP_ROUND_TRIPS * (host?.roundTripsMs[to] ?? 0),
     };
     return { ...profile, dirtyBytesPerSec: facts?.dirtyBytesPerSec || profile.dirtyBytesPerSec };
   }
 }
 
 /** The rate of a migration that has the network to itself; infinite if no rate is known. */
-export function uncontendedBytesPerSec({ link, uplinkBytesPerSec }: Demand): number {
+export function uncontendedBytesPerSec({ link, uplinkBytesPerSec }: BandwidthDemand): number {
   return Math.min(link?.bytesPerSec ?? Number.POSITIVE_INFINITY, uplinkBytesPerSec);
 }

@@ -17,20 +17,20 @@ const BISECTION_STEPS = 64;
  * Returns each consumer's share of `capacity`. If the minimum shares add up to more than the
  * capacity, they are all scaled down in proportion.
  */
-export function fairShares(capacity: number, claims: readonly ShareRequest[]): readonly number[] {
-  const at = (level: number): readonly number[] =>
-    claims.map(({ weight, floor, cap }) => Math.min(cap, Math.max(floor, weight * level)));
-  const caps = claims.map(({ cap }) => cap);
+export function fairShares(capacity: number, requests: readonly ShareRequest[]): readonly number[] {
+  const sharesAtLevel = (level: number): readonly number[] =>
+    requests.map(({ weight, floor, cap }) => Math.min(cap, Math.max(floor, weight * level)));
+  const caps = requests.map(({ cap }) => cap);
   if (sum(caps) <= capacity) return caps;
-  const floors = sum(at(0));
-  if (floors > capacity) return at(0).map((floor) => (floor * capacity) / floors);
-  let [low, high] = [0, capacity / Math.min(...claims.map(({ weight }) => weight))];
+  const floorSum = sum(sharesAtLevel(0));
+  if (floorSum > capacity) return sharesAtLevel(0).map((floor) => (floor * capacity) / floorSum);
+  let [low, high] = [0, capacity / Math.min(...requests.map(({ weight }) => weight))];
   for (let halving = 0; halving < BISECTION_STEPS; halving += 1) {
     const level = (low + high) / 2;
-    if (sum(at(level)) <= capacity) low = level;
+    if (sum(sharesAtLevel(level)) <= capacity) low = level;
     else high = level;
   }
-  return at(low);
+  return sharesAtLevel(low);
 }
 
 export function sum(values: readonly number[]): number {

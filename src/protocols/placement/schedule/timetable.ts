@@ -1,15 +1,20 @@
 /** Estimates when each migration of a plan will start and end, by simulating the scheduler. */
 import type { MoveEstimate, PlanGoal } from '../../../ports/placement.ts';
-import { type Cluster, heldBytes, type MigrationRoute, openMigrations } from '../cluster.ts';
-import { type Demand, Demands } from './demands.ts';
-import { Traffic } from './traffic.ts';
+import {
+  type Cluster,
+  heldMigrationBytes,
+  type MigrationRoute,
+  migrationsInProgress,
+} from '../cluster.ts';
+import { type BandwidthDemand, DemandEstimator } from './demands.ts';
+import { MigrationScheduler } from './traffic.ts';
 
 /**
  * One migration's place in the simulated schedule. Times are infinite if its duration is unknown,
  * or if it waits for such a migration.
  */
-interface Slot {
-  readonly demand: Demand;
+interface ScheduledMigration {
+  readonly demand: BandwidthDemand;
   startMs: number;
   endMs: number;
   /** The fraction of the migration that remains. */
@@ -22,18 +27,20 @@ const NEVER = Number.POSITIVE_INFINITY;
  * Estimates the start and end of each migration in `routes`. Other migrations already in progress
  * compete for bandwidth, and are assumed to have just started.
  */
-export function timetable(
+export function estimateTimetable(
   routes: readonly MigrationRoute[],
   cluster: Cluster,
   { withinMs, assumedBytesPerSec }: PlanGoal,
 ): readonly MoveEstimate[] {
-  const demands = new Demands(cluster, assumedBytesPerSec);
-  const earlier = openMigrations(cluster).filter((route) => heldBytes(cluster, route) === 0);
-  const all = [...earlier, ...routes].map((route) => demands.demandOf(route));
-  const cautious = simulateSchedule(all.map(withLowLinkRate), demands);
+  const demands = new DemandEstimator(cluster, assumedBytesPerSec);
+  const runningMigrations = migrationsInProgress(cluster).filter(
+    (route) => heldMigrationBytes(cluster, route) === 0,
+  );
+  const all = [...runningMigrations, ...routes].map((route) => demands.demandOf(route));
+  const pessimisticSchedule = simulateSchedule(all.map(withLowLinkRate), demands);
   const estimates = simulateSchedule(all, demands).map(
     ({ demand, startMs, endMs }, at): MoveEstimate => {
-      const latestEndMs = Math.max(endMs, cautious[at]?.endMs ?? NEVER);
+      const latestEndMs = Math.max(endMs, pessimisticSchedule[at]?.endMs ?? NEVER);
       const hasUplink = Number.isFinite(demand.uplinkBytesPerSec);
       return {
         basis: demand.link?.basis ?? (hasUplink ? 'limit' : 'none'),
@@ -44,14 +51,22 @@ export function timetable(
       };
     },
   );
-  return estimates.slice(earlier.length);
+  return estimates.slice(runningMigrations.length);
 }
 
-function simulateSchedule(all: readonly Demand[], demands: Demands): readonly Slot[] {
+function simulateSchedule(
+  all: readonly BandwidthDemand[],
+  demands: DemandEstimator,
+): readonly ScheduledMigration[] {
   const slots = all.map(
-    (demand): Slot => ({ demand, startMs: NEVER, endMs: NEVER, remainingFraction: 1 }),
+    (demand): ScheduledMigration => ({
+      demand,
+      startMs: NEVER,
+      endMs: NEVER,
+      remainingFraction: 1,
+    }),
   );
-  const traffic = new Traffic(demands);
+  const traffic = new MigrationScheduler(demands);
   for (let nowMs = 0; ; ) {
     for (const slot of slots) {
       if (slot.startMs !== NEVER || !traffic.admits(slot.demand)) continue;
@@ -62,12 +77,12 @@ function simulateSchedule(all: readonly Demand[], demands: Demands): readonly Sl
       .filter(({ startMs, endMs }) => startMs !== NEVER && endMs === NEVER)
       .map((slot) => ({ slot, wholeMs: totalDurationMs(slot.demand, traffic.rate(slot.demand)) }));
     const stepMs = Math.min(
-      ...running.map(({ slot, wholeMs }) => slot.remainingFraction * wholeMs),
+      ...running.map(({ slot, wholeMs: totalMs }) => slot.remainingFraction * totalMs),
     );
     if (!Number.isFinite(stepMs)) return slots;
     nowMs += stepMs;
-    for (const { slot, wholeMs } of running) {
-      if (slot.remainingFraction * wholeMs > stepMs) slot.remainingFraction -= stepMs / wholeMs;
+    for (const { slot, wholeMs: totalMs } of running) {
+      if (slot.remainingFraction * totalMs > stepMs) slot.remainingFraction -= stepMs / totalMs;
       else {
         slot.endMs = nowMs;
         traffic.remove(slot.demand);
@@ -76,11 +91,11 @@ function simulateSchedule(all: readonly Demand[], demands: Demands): readonly Sl
   }
 }
 
-function totalDurationMs(demand: Demand, bytesPerSec: number): number {
+function totalDurationMs(demand: BandwidthDemand, bytesPerSec: number): number {
   return Number.isFinite(bytesPerSec) ? (demand.durationMs(bytesPerSec) ?? NEVER) : NEVER;
 }
 
-function withLowLinkRate(demand: Demand): Demand {
+function withLowLinkRate(demand: BandwidthDemand): BandwidthDemand {
   const { link } = demand;
   return { ...demand, link: link && { ...link, bytesPerSec: link.lowBytesPerSec } };
 }

@@ -5,40 +5,43 @@
  * Each link carries one migration at a time, because one migration's streams fill the link and a
  * second would only lengthen the rounds of both. All links of a source share its uplink.
  */
-import { type Demand, type Demands, uncontendedBytesPerSec } from './demands.ts';
+import { type BandwidthDemand, type DemandEstimator, uncontendedBytesPerSec } from './demands.ts';
 import { fairShares, type ShareRequest, sum } from './fair-shares.ts';
 
-export class Traffic {
-  readonly #demands: Demands;
-  #running: readonly Demand[] = [];
+export class MigrationScheduler {
+  readonly #demands: DemandEstimator;
+  #runningDemands: readonly BandwidthDemand[] = [];
 
-  constructor(demands: Demands) {
+  constructor(demands: DemandEstimator) {
     this.#demands = demands;
   }
 
-  add(demand: Demand): void {
-    this.#running = [...this.#running, demand];
+  add(demand: BandwidthDemand): void {
+    this.#runningDemands = [...this.#runningDemands, demand];
   }
 
-  remove(demand: Demand): void {
-    this.#running = this.#running.filter((each) => each !== demand);
+  remove(demand: BandwidthDemand): void {
+    this.#runningDemands = this.#runningDemands.filter((each) => each !== demand);
   }
 
-  admits(demand: Demand): boolean {
+  admits(demand: BandwidthDemand): boolean {
     const { from, to, uplinkBytesPerSec } = demand;
-    const rivals = this.#runningFrom(from);
-    if (rivals.some((rival) => rival.to === to)) return false;
+    const sameSourceDemands = this.#runningFrom(from);
+    if (sameSourceDemands.some((rival) => rival.to === to)) return false;
     if (this.#isBusy(from) || this.#isBusy(to)) return false;
-    const isFilled = sum(rivals.map(({ link }) => link?.bytesPerSec ?? 0)) >= uplinkBytesPerSec;
-    const floors = [...rivals, demand].map((each) => shareRequestOf(each).floor);
-    return !isFilled && sum(floors) <= uplinkBytesPerSec;
+    const isUplinkSaturated =
+      sum(sameSourceDemands.map(({ link }) => link?.bytesPerSec ?? 0)) >= uplinkBytesPerSec;
+    const floors = [...sameSourceDemands, demand].map((each) => shareRequestOf(each).floor);
+    return !isUplinkSaturated && sum(floors) <= uplinkBytesPerSec;
   }
 
   /** The bytes per second that a running migration gets; infinite if no rate is known. */
-  rate(demand: Demand): number {
-    const rivals = this.#runningFrom(demand.from);
+  rate(demand: BandwidthDemand): number {
+    const sameSourceDemands = this.#runningFrom(demand.from);
     return (
-      fairShares(demand.uplinkBytesPerSec, rivals.map(shareRequestOf))[rivals.indexOf(demand)] ?? 0
+      fairShares(demand.uplinkBytesPerSec, sameSourceDemands.map(shareRequestOf))[
+        sameSourceDemands.indexOf(demand)
+      ] ?? 0
     );
   }
 
@@ -46,18 +49,18 @@ export class Traffic {
    * The bandwidth limit for a running migration, in bytes per second; 0 is unlimited. The source's
    * whole uplink is divided among its migrations, so that a link can run faster than its forecast.
    */
-  limit(demand: Demand): number {
+  limit(demand: BandwidthDemand): number {
     if (!Number.isFinite(demand.uplinkBytesPerSec)) return 0;
     const used = sum(this.#runningFrom(demand.from).map((each) => this.rate(each)));
     return Math.max(1, Math.round((this.rate(demand) / used) * demand.uplinkBytesPerSec));
   }
 
-  #runningFrom(host: string): readonly Demand[] {
-    return this.#running.filter(({ from }) => from === host);
+  #runningFrom(host: string): readonly BandwidthDemand[] {
+    return this.#runningDemands.filter(({ from }) => from === host);
   }
 
   #isBusy(host: string): boolean {
-    const migrations = this.#running.filter(({ from, to }) => from === host || to === host);
+    const migrations = this.#runningDemands.filter(({ from, to }) => from === host || to === host);
     return migrations.length >= this.#demands.migrationsMax(host);
   }
 }
@@ -66,14 +69,14 @@ export class Traffic {
  * Even an idle VM gets this share of its link, so that the minimum rates of other migrations cannot
  * starve it.
  */
-const FLOOR_SHARE_MIN = 0.05;
+const LINK_FRACTION_MIN = 0.05;
 
 /**
  * A migration's weight, minimum rate and maximum rate for sharing the uplink. The minimum is capped
  * at the rate that the migration would get alone.
  */
-function shareRequestOf(demand: Demand): ShareRequest {
+function shareRequestOf(demand: BandwidthDemand): ShareRequest {
   const cap = uncontendedBytesPerSec(demand);
-  const floor = Math.min(cap, Math.max(demand.floorBytesPerSec, cap * FLOOR_SHARE_MIN));
+  const floor = Math.min(cap, Math.max(demand.floorBytesPerSec, cap * LINK_FRACTION_MIN));
   return { weight: demand.weight, floor, cap };
 }

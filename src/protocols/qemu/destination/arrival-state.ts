@@ -4,60 +4,60 @@
  */
 import { Phases } from '../../phases.ts';
 import { execute } from '../../vmm/machine.ts';
-import { ReturnPath } from '../../vmm/return-path.ts';
+import { ReturnPathFilter } from '../../vmm/return-path.ts';
 import { ANNOUNCE_SELF_ARGUMENTS } from '../../vmm/settings.ts';
 import {
   type AnyArrivalEffect,
   ARRIVAL_TRANSITIONS,
+  type ArrivalEnding,
+  type ArrivalFailure,
   type ArrivalOptions,
   type ArrivalPhase,
-  type Ending,
-  type Failure,
 } from './arrival-types.ts';
 
-export const GONE_TEXT = 'is gone';
+export const QEMU_GONE_TEXT = 'is gone';
 
 export class ArrivalState {
   readonly options: ArrivalOptions;
   readonly phase: Phases<ArrivalPhase>;
-  readonly returnPath: ReturnPath = new ReturnPath();
+  readonly returnPath: ReturnPathFilter = new ReturnPathFilter();
   /**
    * QEMU reports a finished load twice, and both are awaited: by a message on the migration return
-   * path (`hasReportedLoaded`), and by a QMP event (`isCompleted`).
+   * path (`hasReportedLoaded`), and by a QMP event (`hasCompletedEvent`).
    */
   hasReportedLoaded = false;
-  isCompleted = false;
+  hasCompletedEvent = false;
   /**
    * The progress of the `load` request. It is `revoking` until the source can no longer write to
    * the RAM.
    */
-  load: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
+  loadProgress: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
   isResumeRequested = false;
   /** How often `cont` may still be repeated for an image that is locked. */
-  lockRetries = 0;
+  lockRetriesLeft = 0;
   /** The migration has failed at some point, even if the phase has moved on since. */
   hasGivenUp = false;
   /**
    * For post-copy, where `cont` is sent before QEMU has loaded the VM: the progress of that
    * command, and a failure that is held back until it is known whether the VM runs.
    */
-  earlyCont: 'sent' | 'answered' | 'repeated' = 'sent';
-  earlyFailure: Failure | null = null;
-  replacements = 0;
+  earlyContProgress: 'sent' | 'answered' | 'repeated' = 'sent';
+  earlyFailure: ArrivalFailure | null = null;
+  qemuReplacementCount = 0;
   /** QEMU died with its pages, and the source was asked for a new stream. */
   awaitsStartOver = false;
   /** Requests to end the migration that wait for a replacement QEMU to finish starting. */
-  readonly pendingEndRequests: Set<Ending> = new Set();
+  readonly pendingEndRequests: Set<ArrivalEnding> = new Set();
   #effects: AnyArrivalEffect[] = [];
 
   constructor(options: ArrivalOptions) {
     this.options = options;
-    const first = options.isStarting ? 'starting' : 'receiving';
-    this.phase = new Phases('arrival', ARRIVAL_TRANSITIONS, first);
+    const initialPhase = options.isStarting ? 'starting' : 'receiving';
+    this.phase = new Phases('arrival', ARRIVAL_TRANSITIONS, initialPhase);
   }
 
   get isWhole(): boolean {
-    return this.hasReportedLoaded && this.isCompleted;
+    return this.hasReportedLoaded && this.hasCompletedEvent;
   }
 
   get isOver(): boolean {
@@ -65,7 +65,7 @@ export class ArrivalState {
   }
 
   get isLoadOpen(): boolean {
-    return this.load === 'revoking' || this.load === 'waiting';
+    return this.loadProgress === 'revoking' || this.loadProgress === 'waiting';
   }
 
   emit(...effects: readonly AnyArrivalEffect[]): void {
@@ -78,12 +78,12 @@ export class ArrivalState {
     return effects;
   }
 
-  answerLoad(failure: Failure | null): void {
-    this.load = 'answered';
+  answerLoad(failure: ArrivalFailure | null): void {
+    this.loadProgress = 'answered';
     this.emit({ type: 'answerLoad', failure });
   }
 
-  answerResume(failure: Failure | null): void {
+  answerResume(failure: ArrivalFailure | null): void {
     if (!this.isResumeRequested) return;
     this.isResumeRequested = false;
     this.emit(
@@ -102,7 +102,7 @@ export class ArrivalState {
   }
 
   /** Reports a failure, as the result of the pending `load` if there is one. */
-  report(failure: Failure): void {
+  report(failure: ArrivalFailure): void {
     if (this.isLoadOpen) this.answerLoad(failure);
     else this.emit({ type: 'reportFailure', failure });
   }
@@ -112,7 +112,7 @@ export class ArrivalState {
    * this host owns the VM and was asked to resume it, the caller no longer cleans up, so the RAM is
    * freed here, unless QEMU is still loading from the stream (`stillLoads`).
    */
-  giveUp(failure: Failure, stillLoads = false): void {
+  giveUp(failure: ArrivalFailure, stillLoads = false): void {
     const isFinal = this.isResumeRequested && !stillLoads;
     this.phase.enter('failed');
     this.hasGivenUp = true;

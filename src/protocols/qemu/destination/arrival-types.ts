@@ -46,13 +46,13 @@ export const ARRIVAL_TRANSITIONS: Transitions<ArrivalPhase> = {
 export type ArrivalTag = 'cont' | 'lastChance' | 'kill' | 'failureReason' | 'announce';
 
 /** The ways to end a migration without resuming the VM. */
-export type Ending = 'arrivePaused' | 'suspend' | 'discard' | 'detach';
+export type ArrivalEnding = 'arrivePaused' | 'suspend' | 'discard' | 'detach';
 
 /**
  * A string says what QEMU did, such as "is gone". The caller turns it into an error and appends the
  * end of QEMU's log.
  */
-export type Failure = DwcpError | string;
+export type ArrivalFailure = DwcpError | string;
 
 /**
  * In these inputs, `isRepeatable` is true if a replacement QEMU could still get the whole VM.
@@ -60,7 +60,7 @@ export type Failure = DwcpError | string;
 export type ArrivalInput =
   | Exclude<ProcessInput<ArrivalTag>, { readonly type: 'exited' }>
   | { readonly type: 'load' | 'resume' }
-  | { readonly type: 'end'; readonly how: Ending }
+  | { readonly type: 'end'; readonly how: ArrivalEnding }
   | { readonly type: 'returned'; readonly bytes: Uint8Array }
   | {
       readonly type: 'streamEnded';
@@ -75,7 +75,7 @@ export type ArrivalInput =
       readonly type: 'exited' | 'droppedStream';
       readonly isRepeatable: boolean;
       /** Part of QEMU's stream was lost with it. Default false. */
-      readonly hasBegun?: boolean;
+      readonly hasStreamBegun?: boolean;
     }
   | {
       readonly type: 'relaunched';
@@ -102,9 +102,9 @@ export type ArrivalEffect =
   /** Saves the digests of the received pages, because a running guest changes its memory. */
   | { readonly type: 'keepDigests' }
   | { readonly type: 'closeTransfers' | 'closeRam' | 'reportStarted' }
-  | { readonly type: 'reportReplaced' | 'reportFailure'; readonly failure: Failure }
-  | { readonly type: 'answerLoad' | 'answerResume'; readonly failure: Failure | null }
-  | { readonly type: 'finish'; readonly how: Ending };
+  | { readonly type: 'reportReplaced' | 'reportFailure'; readonly failure: ArrivalFailure }
+  | { readonly type: 'answerLoad' | 'answerResume'; readonly failure: ArrivalFailure | null }
+  | { readonly type: 'finish'; readonly how: ArrivalEnding };
 
 export type AnyArrivalEffect = ArrivalEffect | ProcessEffect<ArrivalTag>;
 
@@ -114,7 +114,7 @@ export interface ArrivalOptions {
    * The received pages are in RAM that outlives the QEMU process, so a replacement QEMU can reuse
    * them.
    */
-  readonly keepsPages: boolean;
+  readonly ramOutlivesQemu: boolean;
   /** The first QEMU is still being started, and `relaunched` will tell the outcome. */
   readonly isStarting?: boolean;
 }

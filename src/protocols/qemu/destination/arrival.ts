@@ -7,17 +7,23 @@ import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { execute, type Machine } from '../../vmm/machine.ts';
 import type { ReturnPathStep } from '../../vmm/return-path.ts';
-import { ArrivalState, GONE_TEXT } from './arrival-state.ts';
+import { ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
 import type {
   AnyArrivalEffect,
+  ArrivalEnding,
+  ArrivalFailure,
   ArrivalInput,
   ArrivalOptions,
   ArrivalPhase,
-  Ending,
-  Failure,
 } from './arrival-types.ts';
 import { onPostcopyFailure, onStartTimeout, repeatContIfCompleted } from './postcopy.ts';
-import { askToStartOver, mayReplace, onReconnected, onRelaunched, replace } from './replacement.ts';
+import {
+  askToStartOver,
+  mayReplaceQemu,
+  onReconnected,
+  onRelaunched,
+  replaceQemu,
+} from './replacement.ts';
 import { onCompletionRecorded, onContReply, onResumeEvent, resume, retryCont } from './resume.ts';
 
 export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
@@ -40,7 +46,7 @@ export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
 function handleInput(state: ArrivalState, input: ArrivalInput): void {
   switch (input.type) {
     case 'load':
-      state.load = 'revoking';
+      state.loadProgress = 'revoking';
       return state.emit({ type: 'revoke' });
     case 'revoked':
       return onWriteAccessRevoked(state, input.outcome);
@@ -49,7 +55,7 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
     case 'settled':
       return onCompletionRecorded(state, input.outcome);
     case 'end':
-      return end(state, input.how);
+      return endArrival(state, input.how);
     case 'relaunched':
       return onRelaunched(state, input.outcome, input.isRepeatable);
     case 'reconnected':
@@ -70,16 +76,16 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
       return input.tag === 'cont' ? retryCont(state) : onStartTimeout(state);
     case 'answer':
       if (input.tag === 'cont') onContReply(state, input.outcome);
-      if (input.tag === 'kill') state.giveUp(state.earlyFailure ?? GONE_TEXT);
-      if (input.tag === 'failureReason') fail(state, loadFailure(input.outcome));
+      if (input.tag === 'kill') state.giveUp(state.earlyFailure ?? QEMU_GONE_TEXT);
+      if (input.tag === 'failureReason') handleFailure(state, loadFailure(input.outcome));
   }
 }
 
 function onWriteAccessRevoked(state: ArrivalState, outcome: Outcome<unknown>): void {
-  if (state.load !== 'revoking') return;
-  if (!outcome.ok) return fail(state, outcome.error);
-  if (state.hasGivenUp || state.awaitsStartOver) return state.answerLoad(GONE_TEXT);
-  state.load = 'waiting';
+  if (state.loadProgress !== 'revoking') return;
+  if (!outcome.ok) return handleFailure(state, outcome.error);
+  if (state.hasGivenUp || state.awaitsStartOver) return state.answerLoad(QEMU_GONE_TEXT);
+  state.loadProgress = 'waiting';
   advanceIfLoaded(state);
 }
 
@@ -89,11 +95,12 @@ function onReturnPathBytes(state: ArrivalState, bytes: Uint8Array): void {
     step = state.returnPath.push(bytes);
   } catch (error) {
     if (!(error instanceof DwcpError)) throw error;
-    return fail(state, error);
+    return handleFailure(state, error);
   }
-  if (step.forward.byteLength > 0) state.emit({ type: 'sendReturn', bytes: step.forward });
-  if (step.failure !== null) return fail(state, `ended with ${step.failure}`);
-  state.hasReportedLoaded = step.loaded;
+  if (step.bytesToForward.byteLength > 0)
+    state.emit({ type: 'sendReturn', bytes: step.bytesToForward });
+  if (step.failureStatus !== null) return handleFailure(state, `ended with ${step.failureStatus}`);
+  state.hasReportedLoaded = step.isVmLoaded;
   advanceIfLoaded(state);
 }
 
@@ -102,12 +109,12 @@ function onStreamEnded(
   { event, isRepeatable }: ArrivalInput & { readonly type: 'streamEnded' },
 ): void {
   const error = event.type === 'failed' ? event.error : null;
-  if (error?.code === 'ERR_DWCP_PEER_UNREACHABLE') return fail(state, error);
+  if (error?.code === 'ERR_DWCP_PEER_UNREACHABLE') return handleFailure(state, error);
   // Treat the end of the stream as QEMU's death and start a replacement, because a dying QEMU
   // closes its stream before its exit is noticed.
-  if (state.options.isDirect && mayReplace(state, isRepeatable)) return replace(state);
-  if (error !== null) return fail(state, `failed (${error.message})`);
-  if (!state.hasReportedLoaded) fail(state, 'closed the stream before the VM was loaded');
+  if (state.options.isDirect && mayReplaceQemu(state, isRepeatable)) return replaceQemu(state);
+  if (error !== null) return handleFailure(state, `failed (${error.message})`);
+  if (!state.hasReportedLoaded) handleFailure(state, 'closed the stream before the VM was loaded');
 }
 
 function onQmpEvent(state: ArrivalState, { name, data }: QmpEvent): void {
@@ -115,20 +122,20 @@ function onQmpEvent(state: ArrivalState, { name, data }: QmpEvent): void {
   if (name !== 'MIGRATION') return;
   switch (data['status']) {
     case 'completed':
-      state.isCompleted = true;
+      state.hasCompletedEvent = true;
       if (state.phase.is('resumingEarly')) repeatContIfCompleted(state);
       return advanceIfLoaded(state);
     case 'postcopy-paused':
-      return fail(state, 'lost the stream');
+      return handleFailure(state, 'lost the stream');
     case 'failed':
       // When dwcp copies the RAM itself (`isDirect`), QEMU survives a failed load, and gives the
       // reason only in `query-migrate`.
       if (state.options.isDirect) return state.emit(execute('failureReason', 'query-migrate'));
-      return fail(state, loadFailure(null));
+      return handleFailure(state, loadFailure(null));
   }
 }
 
-function loadFailure(answer: Outcome<unknown> | null): Failure {
+function loadFailure(answer: Outcome<unknown> | null): ArrivalFailure {
   const reason: unknown = answer?.ok ? Object(answer.value)['error-desc'] : undefined;
   return `could not load the VM${typeof reason === 'string' ? ` (${reason})` : ''}`;
 }
@@ -136,32 +143,37 @@ function loadFailure(answer: Outcome<unknown> | null): Failure {
 function advanceIfLoaded(state: ArrivalState): void {
   if (!state.isWhole) return;
   if (state.phase.is('receiving')) state.phase.enter('loaded');
-  if (state.load !== 'waiting') return;
+  if (state.loadProgress !== 'waiting') return;
   state.answerLoad(null);
   if (state.phase.is('postcopy')) state.close();
 }
 
 function onQemuDied(
   state: ArrivalState,
-  { type, isRepeatable, hasBegun }: ArrivalInput & { readonly type: 'exited' | 'droppedStream' },
+  {
+    type,
+    isRepeatable,
+    hasStreamBegun,
+  }: ArrivalInput & { readonly type: 'exited' | 'droppedStream' },
 ): void {
   if (state.phase.is('replacing', 'killing', 'failed')) return;
-  if (mayReplace(state, isRepeatable)) return hasBegun ? askToStartOver(state) : replace(state);
+  if (mayReplaceQemu(state, isRepeatable))
+    return hasStreamBegun ? askToStartOver(state) : replaceQemu(state);
   if (type === 'exited' && !state.phase.is('postcopy'))
-    state.giveUp(state.earlyFailure ?? GONE_TEXT);
-  else fail(state, GONE_TEXT);
+    state.giveUp(state.earlyFailure ?? QEMU_GONE_TEXT);
+  else handleFailure(state, QEMU_GONE_TEXT);
 }
 
 /**
  * Reports a failure. A pending request to resume the VM is not failed, because the VM may be
  * running even though the migration stream broke.
  */
-function fail(state: ArrivalState, failure: Failure): void {
+function handleFailure(state: ArrivalState, failure: ArrivalFailure): void {
   if (state.phase.is('resumingEarly', 'killing')) onPostcopyFailure(state, failure);
   else state.report(failure);
 }
 
-function end(state: ArrivalState, ending: Ending): void {
+function endArrival(state: ArrivalState, ending: ArrivalEnding): void {
   if (ending === 'arrivePaused') state.emit({ type: 'keepDigests' });
   if (ending === 'discard' && state.isLoadOpen) {
     state.answerLoad(

@@ -33,9 +33,9 @@ export function acceptsDedicatedConnection(
 /** What is known of an incoming VM before its QEMU starts. */
 export interface PrelaunchFacts {
   /** The source waits for `started`, and the RAM can be filled while QEMU starts. */
-  readonly mayFillEarly: boolean;
+  readonly mayFillRamEarly: boolean;
   /** An earlier attempt's QEMU is still here, or disks are copied. Both need a QEMU at once. */
-  readonly needsQemu: boolean;
+  readonly needsQemuAtOnce: boolean;
 }
 
 /** Whether pages are accepted on the direct path before the destination QEMU has started. */
@@ -43,17 +43,17 @@ export function canReceiveBeforeLaunch(
   dataPathOptions: DataPathOptions,
   facts: PrelaunchFacts,
 ): boolean {
-  if (!facts.mayFillEarly || facts.needsQemu) return false;
+  if (!facts.mayFillRamEarly || facts.needsQemuAtOnce) return false;
   return chooseDestinationPath(dataPathOptions, { hasSharedRam: true }).kind === 'direct';
 }
 
 export function chooseDestinationPath(
   dataPathOptions: DataPathOptions,
-  abilities: PathCapabilities,
+  capabilities: PathCapabilities,
 ): DestinationPath {
   if (dataPathOptions.mayPostcopy)
     return { kind: 'stream', reason: "post-copy needs QEMU's own stream" };
-  if (dataPathOptions.isDirectOffered && abilities.hasSharedRam)
+  if (dataPathOptions.isDirectOffered && capabilities.hasSharedRam)
     return { kind: 'direct', reason: null };
   const reason = dataPathOptions.isDirectOffered
     ? 'its RAM is not in a shared file at the destination'

@@ -3,13 +3,13 @@ import type { RunDirectory } from '../../../ports/qemu/launch.ts';
 
 /**
  * Whether a QEMU found at agent start should be killed. It is spared if its QMP socket is in
- * `keep`, the VMs that the agent has a record of. It is also spared if it was ever a managed VM
+ * `knownSocketPaths`, the VMs that the agent has a record of. It is also spared if it was ever a managed VM
  * (`isProtected`), and is then left to its operator.
  */
 export function isOrphan(
   { socketPath, isProtected }: Omit<RunDirectory, 'destroy'>,
-  keep: ReadonlySet<string>,
+  knownSocketPaths: ReadonlySet<string>,
 ): boolean {
-  if (socketPath !== null && keep.has(socketPath)) return false;
+  if (socketPath !== null && knownSocketPaths.has(socketPath)) return false;
   return !isProtected;
 }

@@ -5,14 +5,14 @@
  */
 import { execute } from '../../vmm/machine.ts';
 import type { ArrivalState } from './arrival-state.ts';
-import type { Failure } from './arrival-types.ts';
+import type { ArrivalFailure } from './arrival-types.ts';
 
 /** How long QEMU gets, after the stream broke, to load device state that had already arrived. */
-const RUN_WITHIN_MS = 5_000;
+const START_AFTER_BREAK_TIMEOUT_MS = 5_000;
 
 export function onEarlyContReply(state: ArrivalState): void {
-  if (state.earlyCont === 'repeated') return onRunningInPostcopy(state);
-  state.earlyCont = 'answered';
+  if (state.earlyContProgress === 'repeated') return onRunningInPostcopy(state);
+  state.earlyContProgress = 'answered';
   forwardLoadedMessage(state);
   repeatContIfCompleted(state);
 }
@@ -23,8 +23,8 @@ export function onEarlyContReply(state: ArrivalState): void {
  * `cont`.
  */
 export function repeatContIfCompleted(state: ArrivalState): void {
-  if (!state.isCompleted || state.earlyCont !== 'answered') return;
-  state.earlyCont = 'repeated';
+  if (!state.hasCompletedEvent || state.earlyContProgress !== 'answered') return;
+  state.earlyContProgress = 'repeated';
   state.emit(execute('cont', 'cont'));
 }
 
@@ -33,7 +33,7 @@ export function onRunningInPostcopy(state: ArrivalState): void {
   forwardLoadedMessage(state);
   state.announceOnNetwork();
   state.emit({ type: 'settle' });
-  if (state.isWhole && state.load === 'answered') state.close();
+  if (state.isWhole && state.loadProgress === 'answered') state.close();
   else if (state.earlyFailure !== null) state.report(state.earlyFailure);
 }
 
@@ -41,10 +41,10 @@ export function onRunningInPostcopy(state: ArrivalState): void {
  * Handles a failure in post-copy after QEMU was told to run the VM. The VM may still start from
  * device state that has already arrived, so the report waits until that is known.
  */
-export function onPostcopyFailure(state: ArrivalState, failure: Failure): void {
+export function onPostcopyFailure(state: ArrivalState, failure: ArrivalFailure): void {
   if (state.earlyFailure !== null) return;
   state.earlyFailure = failure;
-  state.emit({ type: 'setTimer', tag: 'lastChance', afterMs: RUN_WITHIN_MS });
+  state.emit({ type: 'setTimer', tag: 'lastChance', afterMs: START_AFTER_BREAK_TIMEOUT_MS });
 }
 
 /**
@@ -54,7 +54,7 @@ export function onPostcopyFailure(state: ArrivalState, failure: Failure): void {
  */
 export function onStartTimeout(state: ArrivalState): void {
   // Do not kill a QEMU that has already loaded all memory: it can run the VM without the stream.
-  if (!state.phase.is('resumingEarly') || state.isCompleted) return;
+  if (!state.phase.is('resumingEarly') || state.hasCompletedEvent) return;
   state.phase.enter('killing');
   state.emit({ type: 'kill', tag: 'kill' });
 }
@@ -65,6 +65,6 @@ export function onStartTimeout(state: ArrivalState): void {
  * migration.
  */
 export function forwardLoadedMessage(state: ArrivalState): void {
-  const withheld = state.returnPath.releaseLoadedMessage();
-  if (withheld.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheld });
+  const withheldMessage = state.returnPath.releaseLoadedMessage();
+  if (withheldMessage.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheldMessage });
 }

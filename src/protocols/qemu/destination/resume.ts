@@ -5,17 +5,17 @@
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../../vmm/machine.ts';
-import { type ArrivalState, GONE_TEXT } from './arrival-state.ts';
+import { type ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
 import { forwardLoadedMessage, onEarlyContReply, onRunningInPostcopy } from './postcopy.ts';
 
 const CONT_RETRY_MS = 1_000;
-const LOCK_RETRIES_MAX = 30;
+const IMAGE_LOCK_RETRIES_MAX = 30;
 
 export function resume(state: ArrivalState): void {
   state.isResumeRequested = true;
-  if (state.load === 'unasked') state.lockRetries = LOCK_RETRIES_MAX;
+  if (state.loadProgress === 'unasked') state.lockRetriesLeft = IMAGE_LOCK_RETRIES_MAX;
   if (state.hasGivenUp) {
-    state.answerResume(GONE_TEXT);
+    state.answerResume(QEMU_GONE_TEXT);
     return state.close();
   }
   // In post-copy this host can become the VM's owner while a crashed QEMU is being replaced. The
@@ -27,7 +27,7 @@ export function resume(state: ArrivalState): void {
   // Being asked to resume before being asked to finish loading means post-copy. The source QEMU
   // then waits for our QEMU's "VM loaded" message, even if it managed to finish by pre-copy. That
   // message has been held back so far, so forward it now.
-  if (state.phase.is('resuming') && state.load === 'unasked') forwardLoadedMessage(state);
+  if (state.phase.is('resuming') && state.loadProgress === 'unasked') forwardLoadedMessage(state);
 }
 
 export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): void {
@@ -39,7 +39,7 @@ export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): voi
     const retryTimer = { type: 'setTimer', tag: 'cont', afterMs: CONT_RETRY_MS } as const;
     return state.emit(retryTimer, { type: 'checkAlive' });
   }
-  if (state.phase.is('resuming')) return onRunning(state);
+  if (state.phase.is('resuming')) return onVmRunning(state);
   onEarlyContReply(state);
 }
 
@@ -48,8 +48,8 @@ export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): voi
  * The next agent gives them up again.
  */
 function shouldRetryForImageLock(state: ArrivalState, { message }: DwcpError): boolean {
-  if (state.lockRetries === 0 || !/Failed to get .*lock/.test(message)) return false;
-  state.lockRetries -= 1;
+  if (state.lockRetriesLeft === 0 || !/Failed to get .*lock/.test(message)) return false;
+  state.lockRetriesLeft -= 1;
   return true;
 }
 
@@ -59,11 +59,11 @@ export function retryCont(state: ArrivalState): void {
 
 /** QEMU's RESUME event. It precedes the answer to `cont`, by a long time on a busy host. */
 export function onResumeEvent(state: ArrivalState): void {
-  if (state.phase.is('resuming')) return onRunning(state);
+  if (state.phase.is('resuming')) return onVmRunning(state);
   if (state.phase.is('resumingEarly')) onRunningInPostcopy(state);
 }
 
-function onRunning(state: ArrivalState): void {
+function onVmRunning(state: ArrivalState): void {
   state.announceOnNetwork();
   state.emit({ type: 'keepDigests' });
   state.close();

@@ -53,7 +53,7 @@ export interface StartupOptions {
   /** The data path, if it was already agreed with the source. */
   readonly agreedPath: DestinationPath | null;
   /** No QEMU was started on this RAM before. By default, an agreed path means that one was. */
-  readonly isFirst?: boolean;
+  readonly isFirstQemu?: boolean;
 }
 
 type LaunchResult = PathCapabilities & Pick<LaunchedQemu, 'streamPath'>;
@@ -72,10 +72,10 @@ export type StartupEffect =
   | { readonly type: 'waiting'; readonly path: DestinationPath }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
-export class Startup implements Machine<StartupInput, StartupEffect> {
+export class DestinationQemuStartup implements Machine<StartupInput, StartupEffect> {
   readonly #options: StartupOptions;
   readonly #phase = new Phases<StartupPhase>('startup', TRANSITIONS, 'new');
-  #qemu: { readonly path: DestinationPath; readonly uri: string } | null = null;
+  #incomingEndpoint: { readonly path: DestinationPath; readonly uri: string } | null = null;
   #failure: DwcpError | null = null;
 
   constructor(options: StartupOptions) {
@@ -94,9 +94,9 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
   }
 
   #start(): readonly StartupEffect[] {
-    const { hasPreviousQemu, agreedPath, isFirst = agreedPath === null } = this.#options;
+    const { hasPreviousQemu, agreedPath, isFirstQemu = agreedPath === null } = this.#options;
     if (hasPreviousQemu) return this.#enterPhase('clearing', { type: 'killFormer' });
-    if (!isFirst) return this.#enterPhase('clearing', { type: 'killAll' });
+    if (!isFirstQemu) return this.#enterPhase('clearing', { type: 'killAll' });
     return this.#enterPhase('launching', { type: 'launch' });
   }
 
@@ -112,7 +112,7 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
         }),
       );
     }
-    this.#qemu = { path, uri: `unix:${launched.streamPath}` };
+    this.#incomingEndpoint = { path, uri: `unix:${launched.streamPath}` };
     const features = { isDirect: path.kind === 'direct', mayPostcopy: dataPathOptions.mayPostcopy };
     return this.#enterPhase('configuring', { type: 'configure', features });
   }
@@ -133,10 +133,10 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
 
   #listen(): readonly StartupEffect[] {
     const { path, uri } = this.#launchedQemu();
-    const shouldOutliveAgent = path.kind === 'direct' && this.#phase.is('configuring');
-    const args = shouldOutliveAgent ? { uri, 'exit-on-error': false } : { uri };
+    const shouldSurviveBrokenStream = path.kind === 'direct' && this.#phase.is('configuring');
+    const args = shouldSurviveBrokenStream ? { uri, 'exit-on-error': false } : { uri };
     const effect = { type: 'execute', command: 'migrate-incoming', args } as const;
-    return this.#enterPhase(shouldOutliveAgent ? 'listeningToOutlive' : 'listening', effect);
+    return this.#enterPhase(shouldSurviveBrokenStream ? 'listeningToOutlive' : 'listening', effect);
   }
 
   #onRefused(error: DwcpError): readonly StartupEffect[] {
@@ -146,8 +146,8 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
   }
 
   #launchedQemu(): { readonly path: DestinationPath; readonly uri: string } {
-    assert(this.#qemu !== null, 'the destination QEMU was launched');
-    return this.#qemu;
+    assert(this.#incomingEndpoint !== null, 'the destination QEMU was launched');
+    return this.#incomingEndpoint;
   }
 
   #enterPhase(next: StartupPhase, effect: StartupEffect): readonly StartupEffect[] {

@@ -1,7 +1,7 @@
 /** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
 import { command, type Dialogue, runCommands } from '../../vmm/dialogue.ts';
-import { setCapabilities, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
-import { STREAM_LIMIT_MS } from '../../vmm/source/prepare.ts';
+import { setCapabilitiesCommand, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
+import { STREAM_DOWNTIME_LIMIT_MS } from '../../vmm/source/prepare.ts';
 
 /** The bitmaps of one block node. */
 export interface CarriedBitmaps {
@@ -15,7 +15,7 @@ export interface CarriedBitmaps {
 }
 
 /** The RAM that may remain when a round of QEMU's stream ends. */
-const REST_BYTES = 2 ** 20;
+const REMAINING_RAM_BYTES_MAX = 2 ** 20;
 
 /** Reads the launch data, which may be a peer's, and skips what is malformed. */
 export function parseCarriedBitmaps(
@@ -27,7 +27,7 @@ export function parseCarriedBitmaps(
 }
 
 /** Follows `prepareStream` or `prepareDirect`. */
-export function* carryBitmaps(
+export function* enableBitmapMigration(
   carriedBitmaps: readonly CarriedBitmaps[],
   isDirect: boolean,
 ): Dialogue<void> {
@@ -37,12 +37,17 @@ export function* carryBitmaps(
   });
   // QEMU sends bitmaps only while the VM is paused, but until then counts each bit as a byte that
   // remains. Unless its threshold allows for that, it never ends a round and never pauses the VM.
-  const thresholdBytes = carriedBitmaps.reduce((sum, { bits }) => sum + bits, REST_BYTES);
+  const thresholdBytes = carriedBitmaps.reduce(
+    (sum, { bits }) => sum + bits,
+    REMAINING_RAM_BYTES_MAX,
+  );
   const threshold = isDirect
     ? { 'downtime-limit': UNLIMITED_DOWNTIME_MS }
-    : { 'avail-switchover-bandwidth': Math.ceil((thresholdBytes * 1000) / STREAM_LIMIT_MS) };
+    : {
+        'avail-switchover-bandwidth': Math.ceil((thresholdBytes * 1000) / STREAM_DOWNTIME_LIMIT_MS),
+      };
   yield* runCommands(
-    setCapabilities({ 'dirty-bitmaps': true }),
+    setCapabilitiesCommand({ 'dirty-bitmaps': true }),
     command('migrate-set-parameters', { 'block-bitmap-mapping': mapping, ...threshold }),
   );
 }

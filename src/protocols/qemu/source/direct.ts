@@ -15,7 +15,7 @@ import { unreachable } from '../../../util/assert.ts';
 import { type DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
-import { setCapabilities } from '../../vmm/settings.ts';
+import { setCapabilitiesCommand } from '../../vmm/settings.ts';
 import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import {
   migrationStatus,
@@ -32,14 +32,14 @@ import {
   isPausedByMigration,
   mayBeRunning,
   refusalOfRunState,
-  statusOf,
+  runStateOf,
 } from '../../vmm/status.ts';
 
-const WATCH_EVERY_MS = 5_000;
+const HANG_POLL_INTERVAL_MS = 5_000;
 /**
  * Makes QEMU skip the shared RAM. Set as late as possible, because a `savevm` would skip it too.
  */
-const IGNORE_SHARED_RAM = setCapabilities({
+const IGNORE_SHARED_RAM_COMMAND = setCapabilitiesCommand({
   'x-ignore-shared': true,
   'pause-before-switchover': true,
 });
@@ -105,16 +105,20 @@ export type DirectEffect =
 
 type Effects = readonly (ProcessEffect<DirectTag> | SourceEffect<DirectTag> | DirectEffect)[];
 
-const SET_WATCH_TIMER = { type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS } as const;
-const CANCEL_WATCH_TIMER = { type: 'cancelTimer', tag: 'watch' } as const;
+const SET_HANG_POLL_TIMER = {
+  type: 'setTimer',
+  tag: 'watch',
+  afterMs: HANG_POLL_INTERVAL_MS,
+} as const;
+const CANCEL_HANG_POLL_TIMER = { type: 'cancelTimer', tag: 'watch' } as const;
 
 export interface DirectOptions {
   /** Where QEMU writes the device state. */
   readonly socketPath: string;
   /** Disks are copied too, so `OutgoingDisks` lets QEMU continue once it has read their last blocks. */
-  readonly hasDisks: boolean;
+  readonly copiesDisks: boolean;
   /** The guest may start a nested guest during the migration. */
-  readonly mayNest: boolean;
+  readonly mayRunNestedGuest: boolean;
 }
 
 export class DirectSource {
@@ -123,18 +127,18 @@ export class DirectSource {
   readonly #phases: Phases<Phase>;
   readonly #throttle = new VcpuThrottle();
   #isPausedByOperator: boolean;
-  #lastRound: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
+  #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
   /**
    * The outcome of a check that runs concurrently with a phase to save downtime. Null while it is
    * pending.
    */
-  #concurrentCheck: Outcome<unknown> | null = succeeded(undefined);
+  #concurrentCheckOutcome: Outcome<unknown> | null = succeeded(undefined);
   /**
    * The current phase is done, and the next one waits only for the concurrent check in
-   * `#concurrentCheck`.
+   * `#concurrentCheckOutcome`.
    */
   #awaitsConcurrentCheck = false;
-  #finalStatus = '';
+  #finalMigrationStatus = '';
 
   constructor(vm: string, isPausedByOperator: boolean, options: DirectOptions) {
     this.#vm = vm;
@@ -162,7 +166,7 @@ export class DirectSource {
         if (input.tag === 'renewal') return this.#throttle.renew();
         // Poll QEMU while waiting for it to pause the VM. A hung QEMU sends no event, so only a
         // command that times out reveals the hang.
-        return [SET_WATCH_TIMER, execute('watch', 'query-status')];
+        return [SET_HANG_POLL_TIMER, execute('watch', 'query-status')];
       case 'event':
         return this.#onQmpEvent(input.event);
       case 'carrierFailed':
@@ -171,7 +175,7 @@ export class DirectSource {
         return [];
       case 'close':
         this.#phases.enter('closed');
-        return [CANCEL_WATCH_TIMER, ...this.#throttle.lift()];
+        return [CANCEL_HANG_POLL_TIMER, ...this.#throttle.lift()];
       default:
         return unreachable(input);
     }
@@ -188,9 +192,9 @@ export class DirectSource {
       case 'watch':
         return outcome.ok || !this.#isPausing ? [] : this.#fail(outcome.error);
       case 'whyEnded':
-        return this.#interrupt(qemuMigrationFailedError(this.#finalStatus, outcome));
+        return this.#interrupt(qemuMigrationFailedError(this.#finalMigrationStatus, outcome));
       case 'sideCheck':
-        this.#concurrentCheck = outcome;
+        this.#concurrentCheckOutcome = outcome;
         return this.#awaitsConcurrentCheck ? this.#afterConcurrentCheck() : [];
       default:
         if (!this.#phases.is(tag)) return [];
@@ -201,10 +205,10 @@ export class DirectSource {
   #advance(answer: unknown): Effects {
     switch (this.#phases.current) {
       case 'checking': {
-        const refusal = refusalOfRunState(this.#vm, statusOf(answer));
+        const refusal = refusalOfRunState(this.#vm, runStateOf(answer));
         if (refusal !== null) return this.#fail(refusal);
-        if (isPausedByMigration(statusOf(answer))) return this.#afterConcurrentCheck();
-        this.#isPausedByOperator = !isLive(statusOf(answer));
+        if (isPausedByMigration(runStateOf(answer))) return this.#afterConcurrentCheck();
+        this.#isPausedByOperator = !isLive(runStateOf(answer));
         this.#phases.enter('notingCause');
         return [
           {
@@ -222,7 +226,7 @@ export class DirectSource {
         return error === null ? this.#beginLastRound() : this.#fail(error);
       }
       case 'lastRound':
-        this.#lastRound = answer as RoundReport;
+        this.#lastRoundReport = answer as RoundReport;
         return this.#afterConcurrentCheck();
       case 'continuing':
         // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates its
@@ -246,18 +250,22 @@ export class DirectSource {
   }
 
   #afterConcurrentCheck(): Effects {
-    const check = this.#concurrentCheck;
+    const check = this.#concurrentCheckOutcome;
     this.#awaitsConcurrentCheck = check === null;
     if (check === null) return [];
     if (!check.ok) return this.#fail(check.error);
     if (this.#phases.is('checking', 'notingCause')) {
       return [
-        SET_WATCH_TIMER,
-        ...this.#sendCommand('leavingRamOut', IGNORE_SHARED_RAM.command, IGNORE_SHARED_RAM.args),
+        SET_HANG_POLL_TIMER,
+        ...this.#sendCommand(
+          'leavingRamOut',
+          IGNORE_SHARED_RAM_COMMAND.command,
+          IGNORE_SHARED_RAM_COMMAND.args,
+        ),
       ];
     }
     if (this.#phases.is('lastRound')) {
-      if (this.#options.hasDisks) return this.#onCopied();
+      if (this.#options.copiesDisks) return this.#onCopied();
       return this.#sendCommand('continuing', 'migrate-continue', { state: 'pre-switchover' });
     }
     this.#phases.enter('freezing');
@@ -268,7 +276,7 @@ export class DirectSource {
     this.#phases.enter('sendingDevices');
     return [
       requestSucceeded('stopAndCopy', {
-        ...this.#lastRound,
+        ...this.#lastRoundReport,
         staysPaused: this.#isPausedByOperator,
       }),
     ];
@@ -276,21 +284,21 @@ export class DirectSource {
 
   /** With copied disks, the fence is the first sign here that QEMU has inactivated them. */
   #checkAtFreeze(): Effects {
-    return this.#options.hasDisks ? [this.#startConcurrentCheck('checkUnchanged')] : [];
+    return this.#options.copiesDisks ? [this.#startConcurrentCheck('checkUnchanged')] : [];
   }
 
   #onQmpEvent(event: QmpEvent): Effects {
     if (event.name === 'RESUME') return this.#onResumed();
     const status = migrationStatus(event);
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
-      const next = this.#options.mayNest
+      const next = this.#options.mayRunNestedGuest
         ? this.#sendCommand('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args)
         : this.#beginLastRound();
       // The throttle stays until now, or the VM would dirty more than the last round may carry.
-      return [CANCEL_WATCH_TIMER, ...this.#throttle.lift(), ...next];
+      return [CANCEL_HANG_POLL_TIMER, ...this.#throttle.lift(), ...next];
     }
     if (status !== 'failed' && status !== 'cancelled') return [];
-    this.#finalStatus = status;
+    this.#finalMigrationStatus = status;
     return [execute('whyEnded', 'query-migrate')];
   }
 
@@ -310,7 +318,7 @@ export class DirectSource {
   }
 
   #startConcurrentCheck(type: 'checkUnchanged' | 'checkRamLeftOut'): Effects[number] {
-    this.#concurrentCheck = null;
+    this.#concurrentCheckOutcome = null;
     return { type, tag: 'sideCheck' };
   }
 
@@ -332,6 +340,6 @@ export class DirectSource {
     const request = this.#phases.is('confirming', 'freezing') ? 'fence' : 'stopAndCopy';
     this.#phases.enter('failed');
     this.#awaitsConcurrentCheck = false;
-    return [CANCEL_WATCH_TIMER, requestFailed(request, error)];
+    return [CANCEL_HANG_POLL_TIMER, requestFailed(request, error)];
   }
 }

@@ -3,9 +3,9 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, isRefusal, type ProcessEffect } from '../../vmm/machine.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
-import { migrationInfo } from '../../vmm/status.ts';
+import { parseMigrationInfo } from '../../vmm/status.ts';
 
-const RETRY_MS = 1_000;
+const START_POSTCOPY_RETRY_MS = 1_000;
 
 type Phase = 'unstarted' | 'starting' | 'serving' | 'left' | 'broken';
 
@@ -43,7 +43,8 @@ export class SourcePostcopy {
   onReply(tag: PostcopyTag, outcome: Outcome<unknown>): Effects {
     if (!this.isUnderWay) return [];
     if (!outcome.ok) return isRefusal(outcome.error) ? this.fail(outcome.error) : this.#retry();
-    if (tag === 'postcopyStatus') return this.onStatusChanged(migrationInfo(outcome.value).status);
+    if (tag === 'postcopyStatus')
+      return this.onStatusChanged(parseMigrationInfo(outcome.value).status);
     this.#phases.enter('serving');
     // QEMU may have finished the migration before it was asked, and then sends no further event.
     return [execute('postcopyStatus', 'query-migrate')];
@@ -75,6 +76,6 @@ export class SourcePostcopy {
    */
   #retry(): Effects {
     if (this.#phases.is('serving')) this.#phases.enter('starting');
-    return [{ type: 'setTimer', tag: 'startPostcopy', afterMs: RETRY_MS }];
+    return [{ type: 'setTimer', tag: 'startPostcopy', afterMs: START_POSTCOPY_RETRY_MS }];
   }
 }

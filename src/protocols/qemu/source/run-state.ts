@@ -8,12 +8,12 @@ import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
-import { isMigrationOver, isPausedByUs, migrationInfo, statusOf } from '../../vmm/status.ts';
+import { isMigrationOver, isPausedByUs, parseMigrationInfo, runStateOf } from '../../vmm/status.ts';
 
-const POLL_MS = 10;
+const MIGRATION_POLL_INTERVAL_MS = 10;
 /** A migration that has not ended after this many polls is cancelled again. */
-const POLLS_MAX = 1_000;
-const RETRY_MS = 1_000;
+const POLLS_PER_CANCEL = 1_000;
+const RESUME_RETRY_MS = 1_000;
 
 /**
  * The steps of resuming a VM after a migration. Each is also the tag of the answer or timer that it
@@ -81,21 +81,21 @@ export type RunStateEffect =
 
 type Effects = readonly (RunStateEffect | ProcessEffect<RunStateTag>)[];
 
-export class RunState {
+export class RunStateTracker {
   readonly #vm: string;
   readonly #phases: Phases<Phase>;
-  #cause: PauseCause;
+  #pauseCause: PauseCause;
   /** Polls of QEMU's migration since it was last cancelled. */
-  #polls = 0;
-  #isKilled = false;
+  #pollsSinceCancel = 0;
+  #isKillRequested = false;
   /** Why the phase is `gone`. */
   #goneReason: DwcpError | null = null;
 
   constructor(vm: string, cause: PauseCause) {
     this.#vm = vm;
-    this.#cause = cause;
-    const first = cause === 'stopped' ? 'unsettled' : 'settled';
-    this.#phases = new Phases(`the run state of "${vm}"`, TRANSITIONS, first);
+    this.#pauseCause = cause;
+    const initialPhase = cause === 'stopped' ? 'unsettled' : 'settled';
+    this.#phases = new Phases(`the run state of "${vm}"`, TRANSITIONS, initialPhase);
   }
 
   /**
@@ -126,11 +126,11 @@ export class RunState {
       case 'event': {
         // QEMU's settings can be restored only after its migration has ended, which in post-copy is
         // long after the VM resumed here. So try again on each migration event.
-        const isDue = input.event.name === 'MIGRATION' && this.#phases.is('settled');
-        return isDue ? [{ type: 'restoreSettings' }] : [];
+        const mayRestoreSettings = input.event.name === 'MIGRATION' && this.#phases.is('settled');
+        return mayRestoreSettings ? [{ type: 'restoreSettings' }] : [];
       }
       case 'killing':
-        this.#isKilled = true;
+        this.#isKillRequested = true;
         return [];
       case 'detached':
         return this.#enterGone(
@@ -144,7 +144,7 @@ export class RunState {
         );
       case 'exited':
         return [
-          { type: 'reportExit', error: this.#isKilled ? null : input.error },
+          { type: 'reportExit', error: this.#isKillRequested ? null : input.error },
           ...this.#enterGone(input.error),
         ];
       default:
@@ -156,8 +156,8 @@ export class RunState {
     if (this.#goneReason !== null)
       return [{ type: 'reclaimed', outcome: failed(this.#goneReason) }];
     if (this.isReclaiming) return [];
-    this.#cause = cause;
-    this.#polls = 0;
+    this.#pauseCause = cause;
+    this.#pollsSinceCancel = 0;
     return [{ type: 'thaw' }, ...this.#sendCommand('querying', 'query-migrate')];
   }
 
@@ -166,14 +166,15 @@ export class RunState {
     switch (tag) {
       case 'querying':
         // QEMU refuses to run a VM until its migration has ended.
-        if (isMigrationOver(migrationInfo(outcome.value)))
+        if (isMigrationOver(parseMigrationInfo(outcome.value)))
           return this.#sendCommand('deciding', 'query-status');
-        if (this.#polls++ % POLLS_MAX > 0) return this.#wait(POLL_MS);
+        if (this.#pollsSinceCancel++ % POLLS_PER_CANCEL > 0)
+          return this.#wait(MIGRATION_POLL_INTERVAL_MS);
         return this.#sendCommand('cancelling', 'migrate_cancel');
       case 'cancelling':
-        return this.#wait(POLL_MS);
+        return this.#wait(MIGRATION_POLL_INTERVAL_MS);
       case 'deciding':
-        return this.#decide(statusOf(outcome.value));
+        return this.#decide(runStateOf(outcome.value));
       default:
         return this.#finish(succeeded(undefined));
     }
@@ -181,8 +182,9 @@ export class RunState {
 
   #decide(status: string): Effects {
     // QEMU reports a failed migration before it leaves this state, and refuses `cont` until it has.
-    if (status === 'finish-migrate' && this.#polls++ < POLLS_MAX) return this.#wait(POLL_MS);
-    if (isPausedByUs(status, this.#cause)) return this.#sendCommand('resuming', 'cont');
+    if (status === 'finish-migrate' && this.#pollsSinceCancel++ < POLLS_PER_CANCEL)
+      return this.#wait(MIGRATION_POLL_INTERVAL_MS);
+    if (isPausedByUs(status, this.#pauseCause)) return this.#sendCommand('resuming', 'cont');
     return this.#finish(succeeded(undefined));
   }
 
@@ -191,8 +193,8 @@ export class RunState {
    * with a lost destination or slow disks may not answer for minutes.
    */
   #retry(): Effects {
-    this.#polls = 0;
-    return [...this.#wait(RETRY_MS), { type: 'lookForExit' }];
+    this.#pollsSinceCancel = 0;
+    return [...this.#wait(RESUME_RETRY_MS), { type: 'lookForExit' }];
   }
 
   #sendCommand(step: RunStateTag, command: string): Effects {

@@ -6,9 +6,9 @@ import {
   ANNOUNCE_SELF_ARGUMENTS,
   applySettings,
   filterRecord,
-  OWN_CAPABILITIES,
-  OWN_PARAMETERS,
-  readSettings,
+  MANAGED_CAPABILITIES,
+  MANAGED_PARAMETERS,
+  readMigrationSettings,
 } from '../../vmm/settings.ts';
 
 /**
@@ -21,30 +21,31 @@ export function originalSettings(
 ): MigrationSettings {
   return overlaySettings(
     currentSettings,
-    saved === 'unknown' ? withoutLeftovers(currentSettings) : saved,
+    saved === 'unknown' ? leftoverCapabilitiesOff(currentSettings) : saved,
   );
 }
 
 /**
- * The settings to restore after the migration. A destination passes the `source`'s settings, which
+ * The settings to restore after the migration. A destination passes the `sourceSettings`'s settings, which
  * take precedence.
  */
 export function settingsToSave(
   currentSettings: MigrationSettings,
   saved: SavedSettings | null,
-  source: MigrationSettings | null,
+  sourceSettings: MigrationSettings | null,
 ): MigrationSettings {
   const { capabilities, parameters } = overlaySettings(
     originalSettings(currentSettings, saved),
-    source,
+    sourceSettings,
   );
   const isChanged = (name: string, value: unknown): boolean =>
-    OWN_PARAMETERS.has(name) || value !== currentSettings.parameters[name];
+    MANAGED_PARAMETERS.has(name) || value !== currentSettings.parameters[name];
   return { capabilities, parameters: filterRecord(parameters, isChanged) };
 }
 
 export function* restoreSettings(saved: SavedSettings | null): Dialogue<void> {
-  const settings = saved === 'unknown' ? withoutLeftovers(yield* readSettings()) : saved;
+  const settings =
+    saved === 'unknown' ? leftoverCapabilitiesOff(yield* readMigrationSettings()) : saved;
   // Announce the VM on the network again, because a destination QEMU announces it as soon as it has
   // loaded, even if the migration is then aborted. The result is ignored, since a VM may have no
   // network.
@@ -52,18 +53,21 @@ export function* restoreSettings(saved: SavedSettings | null): Dialogue<void> {
   if (settings !== null) yield* applySettings(settings);
 }
 
-/** `base` with the values of `top`. Names that `base` lacks are unknown to this QEMU, and are dropped. */
+/** `base` with the values of `overrides`. Names that `base` lacks are unknown to this QEMU, and are dropped. */
 function overlaySettings(
   base: MigrationSettings,
-  top: MigrationSettings | null,
+  overrides: MigrationSettings | null,
 ): MigrationSettings {
-  const over = <T>(own: Readonly<Record<string, T>>, other: typeof own = {}): typeof own => ({
+  const overlayKnownKeys = <T>(
+    own: Readonly<Record<string, T>>,
+    other: typeof own = {},
+  ): typeof own => ({
     ...own,
     ...filterRecord(other, (name) => Object.hasOwn(own, name)),
   });
   return {
-    capabilities: over(base.capabilities, top?.capabilities),
-    parameters: over(base.parameters, top?.parameters),
+    capabilities: overlayKnownKeys(base.capabilities, overrides?.capabilities),
+    parameters: overlayKnownKeys(base.parameters, overrides?.parameters),
   };
 }
 
@@ -71,8 +75,8 @@ function overlaySettings(
  * Turns off the capabilities that an older dwcp left on. dwcp always enables `return-path` and
  * `events`, so unless both are on, the capabilities are the operator's.
  */
-function withoutLeftovers({ capabilities }: MigrationSettings): MigrationSettings {
-  const isLeft = capabilities['return-path'] === true && capabilities['events'] === true;
-  const names = isLeft ? OWN_CAPABILITIES.filter((name) => name in capabilities) : [];
+function leftoverCapabilitiesOff({ capabilities }: MigrationSettings): MigrationSettings {
+  const hasLeftovers = capabilities['return-path'] === true && capabilities['events'] === true;
+  const names = hasLeftovers ? MANAGED_CAPABILITIES.filter((name) => name in capabilities) : [];
   return { capabilities: Object.fromEntries(names.map((name) => [name, false])), parameters: {} };
 }

@@ -7,9 +7,9 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
-import { DESCRIPTOR_NAME } from '../../vmm/source/dedicated.ts';
+import { STREAM_FD_NAME } from '../../vmm/source/dedicated.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
-import { type MigrationInfo, migrationInfo } from '../../vmm/status.ts';
+import { type MigrationInfo, parseMigrationInfo } from '../../vmm/status.ts';
 
 type Phase = 'unstarted' | 'copying' | 'draining' | 'measuring' | 'between';
 
@@ -32,10 +32,10 @@ export type CarrierEffect =
   /** Asks for the state of the link and any dedicated connection. Answered with `linkChecked`. */
   | { readonly type: 'checkLink' };
 
-export interface Measurement {
+export interface TransportMeasurement {
   readonly nowUs: number;
   /** The bytes that were read from the source QEMU but have not reached the destination yet. */
-  readonly waitingBytes: number;
+  readonly undeliveredBytes: number;
 }
 
 export interface RoundsOptions {
@@ -51,16 +51,16 @@ const START_READING: CarrierEffect = { type: 'setReading', isReading: true };
 
 export class StreamRounds {
   /** The latest answer to `query-migrate`. */
-  info: MigrationInfo = migrationInfo({});
+  info: MigrationInfo = parseMigrationInfo({});
   readonly #options: RoundsOptions;
   readonly #phases = new Phases<Phase>('the rounds of a stream', TRANSITIONS, 'unstarted');
-  #pass = 0;
-  #endsAtPass = 0;
+  #currentPass = 0;
+  #roundEndPass = 0;
   #roundsDone = 0;
-  #startedUs = 0;
-  #hasQemuPaused = false;
+  #roundStartUs = 0;
+  #hasQemuPausedVm = false;
   /** QEMU's count of pages when the last round ended, and when last measured. */
-  #pagesBefore = 0;
+  #pagesAtLastRoundEnd = 0;
   #pagesMeasured = 0;
 
   constructor(options: RoundsOptions) {
@@ -72,7 +72,7 @@ export class StreamRounds {
   }
 
   get hasQemuPaused(): boolean {
-    return this.#hasQemuPaused;
+    return this.#hasQemuPausedVm;
   }
 
   begin(nowUs: number): Effects {
@@ -81,21 +81,24 @@ export class StreamRounds {
     this.#phases.enter('copying');
     // Choose the QEMU pass number at which this round ends. QEMU announces pass 1 when the
     // migration starts, so the first round is over when pass 2 begins.
-    const copiesOn = route !== 'whole';
-    this.#endsAtPass = Math.max(this.#roundsDone + 2, copiesOn ? this.#pass + 1 : 0);
-    this.#startedUs = nowUs;
-    const uri = route === 'dedicated' ? `fd:${DESCRIPTOR_NAME}` : `unix:${socketPath}`;
+    const copiesBetweenRounds = route !== 'whole';
+    this.#roundEndPass = Math.max(
+      this.#roundsDone + 2,
+      copiesBetweenRounds ? this.#currentPass + 1 : 0,
+    );
+    this.#roundStartUs = nowUs;
+    const uri = route === 'dedicated' ? `fd:${STREAM_FD_NAME}` : `unix:${socketPath}`;
     return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drain();
   }
 
   onPass(pass: number): Effects {
-    this.#pass = Math.max(this.#pass, pass);
+    this.#currentPass = Math.max(this.#currentPass, pass);
     return this.#drain();
   }
 
   /** QEMU has begun the switchover by itself. */
   onQemuPaused(): Effects {
-    this.#hasQemuPaused = true;
+    this.#hasQemuPausedVm = true;
     return this.#drain();
   }
 
@@ -116,27 +119,27 @@ export class StreamRounds {
    * transport for its own figures.
    */
   measure(answer: unknown): Effects {
-    this.info = migrationInfo(answer);
+    this.info = parseMigrationInfo(answer);
     const { normalPages, zeroPages } = this.info;
     this.#pagesMeasured = normalPages + zeroPages;
     return [{ type: 'measure' }];
   }
 
-  reportOf(startedUs: number, { nowUs, waitingBytes }: Measurement): RoundReport {
+  reportOf(startedUs: number, { nowUs, undeliveredBytes }: TransportMeasurement): RoundReport {
     return {
-      sentPages: Math.max(0, this.#pagesMeasured - this.#pagesBefore),
-      remainingBytes: this.info.remainingBytes + waitingBytes,
+      sentPages: Math.max(0, this.#pagesMeasured - this.#pagesAtLastRoundEnd),
+      remainingBytes: this.info.remainingBytes + undeliveredBytes,
       elapsedUs: Math.max(1, nowUs - startedUs),
-      stopped: this.#hasQemuPaused,
+      stopped: this.#hasQemuPausedVm,
     };
   }
 
-  onMeasurement(measurement: Measurement): Effects {
+  onMeasurement(measurement: TransportMeasurement): Effects {
     if (!this.#phases.is('measuring')) return [];
-    const report = this.reportOf(this.#startedUs, measurement);
+    const report = this.reportOf(this.#roundStartUs, measurement);
     this.#phases.enter('between');
     this.#roundsDone += 1;
-    this.#pagesBefore = this.#pagesMeasured;
+    this.#pagesAtLastRoundEnd = this.#pagesMeasured;
     return [requestSucceeded('round', report)];
   }
 
@@ -151,8 +154,8 @@ export class StreamRounds {
    * only been buffered.
    */
   #drain(): Effects {
-    const isDue = this.#hasQemuPaused || this.#pass >= this.#endsAtPass;
-    if (!isDue || !this.#phases.is('copying')) return [];
+    const isRoundDueToEnd = this.#hasQemuPausedVm || this.#currentPass >= this.#roundEndPass;
+    if (!isRoundDueToEnd || !this.#phases.is('copying')) return [];
     this.#phases.enter('draining');
     return [{ type: 'setReading', isReading: false }, { type: 'drain' }];
   }

@@ -22,7 +22,7 @@ import {
   isPausedByUs,
   mayBeRunning,
   refusalOfRunState,
-  statusOf,
+  runStateOf,
 } from '../../vmm/status.ts';
 
 /**
@@ -81,7 +81,7 @@ type Effects = readonly (ProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverT
 export class StreamSwitchover {
   readonly #vm: string;
   readonly #phases: Phases<SwitchoverPhase>;
-  #request: 'stopAndCopy' | 'stopForPostcopy' | 'fence' = 'stopAndCopy';
+  #pendingRequest: 'stopAndCopy' | 'stopForPostcopy' | 'fence' = 'stopAndCopy';
   #isPausedByOperator: boolean;
   #waitsForPause: boolean;
 
@@ -130,14 +130,14 @@ export class StreamSwitchover {
   }
 
   pause(request: 'stopAndCopy' | 'stopForPostcopy'): Effects {
-    this.#request = request;
+    this.#pendingRequest = request;
     return this.#isPausedByOperator
       ? this.#afterPause()
       : this.#sendCommand('checking', 'query-status');
   }
 
   freeze(): Effects {
-    this.#request = 'fence';
+    this.#pendingRequest = 'fence';
     return this.#sendCommand('reconfirming', 'query-status');
   }
 
@@ -148,8 +148,8 @@ export class StreamSwitchover {
   onResumed(): Effects {
     if (this.#phases.is('reconfirming', 'comparing', 'freezing'))
       return this.#fail(vmStillRunningError(this.#vm));
-    const isGranted = this.#phases.is('frozen', 'readyForPostcopy');
-    return isGranted ? [{ type: 'fail', error: vmStillRunningError(this.#vm) }] : [];
+    const isSwitchoverReady = this.#phases.is('frozen', 'readyForPostcopy');
+    return isSwitchoverReady ? [{ type: 'fail', error: vmStillRunningError(this.#vm) }] : [];
   }
 
   /**
@@ -158,7 +158,7 @@ export class StreamSwitchover {
    */
   onReply(outcome: Outcome<unknown>): Effects {
     if (!outcome.ok) return this.#fail(outcome.error);
-    const status = statusOf(outcome.value);
+    const status = runStateOf(outcome.value);
     switch (this.phase) {
       case 'checking':
         if (isPausedByMigration(status) && !this.#waitsForPause) return this.#afterQemuPaused();
@@ -187,7 +187,7 @@ export class StreamSwitchover {
         this.#phases.enter('comparing');
         return [{ type: 'checkUnchanged', tag: 'comparing' }];
       case 'comparing':
-        return this.#request === 'fence' ? this.#freeze() : this.#readyForPostcopy();
+        return this.#pendingRequest === 'fence' ? this.#freeze() : this.#readyForPostcopy();
       default:
         this.#phases.enter('frozen');
         return [requestSucceeded('fence')];
@@ -207,14 +207,14 @@ export class StreamSwitchover {
    * needs a live QEMU, is refused here.
    */
   #afterQemuPaused(): Effects {
-    if (this.#request !== 'stopForPostcopy') return this.#afterPause();
+    if (this.#pendingRequest !== 'stopForPostcopy') return this.#afterPause();
     const what = `cannot switch to post-copy: QEMU began the switchover of "${this.#vm}" just as post-copy was to start`;
     const hint = 'Its dirty rate has dropped, so migrate it again.';
     return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
   }
 
   #afterPause(): Effects {
-    if (this.#request === 'stopForPostcopy')
+    if (this.#pendingRequest === 'stopForPostcopy')
       return this.#sendCommand('reconfirming', 'query-status');
     const limit = { 'downtime-limit': UNLIMITED_DOWNTIME_MS };
     return this.#sendCommand('liftingLimit', 'migrate-set-parameters', limit);
@@ -242,6 +242,6 @@ export class StreamSwitchover {
 
   #fail(error: DwcpError): Effects {
     this.#phases.enter('failed');
-    return [requestFailed(this.#request, error)];
+    return [requestFailed(this.#pendingRequest, error)];
   }
 }

@@ -22,20 +22,20 @@ import {
 import {
   isPausedByMigration,
   type MigrationInfo,
-  migrationInfo,
-  statusOf,
+  parseMigrationInfo,
+  runStateOf,
 } from '../../vmm/status.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
 import {
   type CarrierEffect,
-  type Measurement,
   type RoundsOptions,
   type RoundsTag,
   StreamRounds,
+  type TransportMeasurement,
 } from './stream-rounds.ts';
 import { StreamSwitchover, type SwitchoverTag } from './stream-switchover.ts';
 
-const SAMPLE_INTERVAL_MS = 100;
+const PROGRESS_POLL_INTERVAL_MS = 100;
 
 export type StreamTag =
   | RoundsTag
@@ -48,7 +48,7 @@ export type StreamTag =
 export type StreamInput =
   | { readonly type: 'round' | 'stopAndCopy'; readonly nowUs: number }
   | { readonly type: 'opened' | 'fence' | 'stopForPostcopy' | 'postcopy' | 'carried' | 'close' }
-  | { readonly type: 'measured'; readonly measurement: Measurement }
+  | { readonly type: 'measured'; readonly measurement: TransportMeasurement }
   | {
       readonly type: 'linkChecked';
       readonly link: LinkState;
@@ -58,8 +58,12 @@ export type StreamInput =
 
 type Effects = readonly (ProcessEffect<StreamTag> | SourceEffect<StreamTag> | CarrierEffect)[];
 
-const NEXT_SAMPLE = { type: 'setTimer', tag: 'sample', afterMs: SAMPLE_INTERVAL_MS } as const;
-const NO_MORE_SAMPLES = { type: 'cancelTimer', tag: 'sample' } as const;
+const SET_PROGRESS_POLL_TIMER = {
+  type: 'setTimer',
+  tag: 'sample',
+  afterMs: PROGRESS_POLL_INTERVAL_MS,
+} as const;
+const CANCEL_PROGRESS_POLL_TIMER = { type: 'cancelTimer', tag: 'sample' } as const;
 
 export class StreamSource {
   readonly #rounds: StreamRounds;
@@ -67,15 +71,15 @@ export class StreamSource {
   readonly #postcopy = new SourcePostcopy();
   readonly #route: StreamRoute;
   #pauseRequestedUs = 0;
-  #isSampling = false;
+  #isProgressQueryPending = false;
   /** QEMU's passes over the memory since the VM was paused. Null unless that pause was seen. */
-  #passesInPause: number | null = null;
+  #passesSincePause: number | null = null;
   /**
    * The last `query-status` failed. No event will prompt another, so it is repeated on the sampling
    * timer.
    */
   #isRunStateStale = false;
-  #finalStatus = '';
+  #finalMigrationStatus = '';
   #isClosed = false;
 
   constructor(vm: string, isPausedByOperator: boolean, options: RoundsOptions) {
@@ -94,7 +98,7 @@ export class StreamSource {
     if (this.#isClosed) return [];
     switch (input.type) {
       case 'opened':
-        return [NEXT_SAMPLE];
+        return [SET_PROGRESS_POLL_TIMER];
       case 'round':
         return this.#rounds.begin(input.nowUs);
       case 'carried':
@@ -107,7 +111,7 @@ export class StreamSource {
       case 'stopForPostcopy':
         return this.#switchover.pause(input.type);
       case 'fence':
-        return [NO_MORE_SAMPLES, ...this.#switchover.freeze()];
+        return [CANCEL_PROGRESS_POLL_TIMER, ...this.#switchover.freeze()];
       case 'postcopy':
         assert(this.#switchover.phase === 'readyForPostcopy', 'post-copy follows the pause');
         return this.#postcopy.start();
@@ -124,10 +128,10 @@ export class StreamSource {
       case 'carrierFailed':
         return this.#fail(input.error);
       case 'exited':
-        return [NO_MORE_SAMPLES, ...this.#postcopy.fail(input.error)];
+        return [CANCEL_PROGRESS_POLL_TIMER, ...this.#postcopy.fail(input.error)];
       case 'close':
         this.#isClosed = true;
-        return [NO_MORE_SAMPLES];
+        return [CANCEL_PROGRESS_POLL_TIMER];
       default:
         return unreachable(input);
     }
@@ -138,19 +142,21 @@ export class StreamSource {
       case 'migrate':
         return outcome.ok ? [] : this.#fail(outcome.error);
       case 'sample':
-        this.#isSampling = false;
-        if (outcome.ok) this.#rounds.info = migrationInfo(outcome.value);
+        this.#isProgressQueryPending = false;
+        if (outcome.ok) this.#rounds.info = parseMigrationInfo(outcome.value);
         return [];
       case 'runState':
         this.#isRunStateStale = !outcome.ok;
-        return outcome.ok ? this.#onRunState(statusOf(outcome.value)) : [];
+        return outcome.ok ? this.#onRunState(runStateOf(outcome.value)) : [];
       case 'roundCounts':
         return this.#rounds.onCountersReply(outcome);
       case 'lastCounts':
         if (!outcome.ok) return [requestFailed('stopAndCopy', outcome.error)];
         return this.#rounds.measure(outcome.value);
       case 'whyEnded':
-        return this.#onMigrationFailed(qemuMigrationFailedError(this.#finalStatus, outcome));
+        return this.#onMigrationFailed(
+          qemuMigrationFailedError(this.#finalMigrationStatus, outcome),
+        );
       case 'startPostcopy':
       case 'postcopyStatus':
         return this.#postcopy.onReply(tag, outcome);
@@ -160,18 +166,21 @@ export class StreamSource {
   }
 
   /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
-  #onLinkChecked(link: LinkState, sent: DedicatedCounters | undefined): Effects {
-    const need = reasonToUseEngine(link, sent);
-    return need !== null && this.#rounds.isInRound ? this.#fail(new StartOverError(need)) : [];
+  #onLinkChecked(link: LinkState, dedicatedCounters: DedicatedCounters | undefined): Effects {
+    const startOverReason = reasonToUseEngine(link, dedicatedCounters);
+    return startOverReason !== null && this.#rounds.isInRound
+      ? this.#fail(new StartOverError(startOverReason))
+      : [];
   }
 
   /** QEMU does not say whether its connection is at fault, so any failure gets a second attempt. */
   #onMigrationFailed(error: DwcpError): Effects {
-    if (this.#route !== 'dedicated' || this.#finalStatus !== 'failed') return this.#fail(error);
+    if (this.#route !== 'dedicated' || this.#finalMigrationStatus !== 'failed')
+      return this.#fail(error);
     return this.#fail(new StartOverError(`the dedicated connection broke (${error.message})`));
   }
 
-  #onMeasurement(measurement: Measurement): Effects {
+  #onMeasurement(measurement: TransportMeasurement): Effects {
     const { phase, isPausedByOperator: staysPaused } = this.#switchover;
     if (phase !== 'paused') return this.#rounds.onMeasurement(measurement);
     const report = this.#rounds.reportOf(this.#pauseRequestedUs, measurement);
@@ -182,14 +191,14 @@ export class StreamSource {
     const { name, data } = event;
     if (name === 'MIGRATION_PASS')
       return [...this.#countPass(), ...this.#rounds.onPass(Number(data['pass']) || 0)];
-    if (name === 'STOP' || name === 'RESUME') this.#passesInPause = name === 'STOP' ? 0 : null;
+    if (name === 'STOP' || name === 'RESUME') this.#passesSincePause = name === 'STOP' ? 0 : null;
     if (name === 'SUSPEND') this.#switchover.onSuspended();
     if (name === 'STOP') return this.#readRunState();
     if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.onResumed()];
     const status = migrationStatus(event);
     if (status !== null && this.#postcopy.isUnderWay) return this.#postcopy.onStatusChanged(status);
     if (status !== 'failed' && status !== 'cancelled') return [];
-    this.#finalStatus = status;
+    this.#finalMigrationStatus = status;
     return [execute('whyEnded', 'query-migrate')];
   }
 
@@ -198,12 +207,12 @@ export class StreamSource {
    * QEMU would otherwise fill the QMP queue and block a cancel.
    */
   #sample(): Effects {
-    if (this.#isSampling) return [NEXT_SAMPLE];
-    this.#isSampling = true;
+    if (this.#isProgressQueryPending) return [SET_PROGRESS_POLL_TIMER];
+    this.#isProgressQueryPending = true;
     // QEMU sends no STOP event for a VM that is already paused, so its state is polled.
-    const isPolled = this.#switchover.isPausedByOperator && !this.#rounds.hasQemuPaused;
-    const poll = isPolled || this.#isRunStateStale ? this.#readRunState() : [];
-    return [NEXT_SAMPLE, execute('sample', 'query-migrate'), ...poll];
+    const mustPollRunState = this.#switchover.isPausedByOperator && !this.#rounds.hasQemuPaused;
+    const poll = mustPollRunState || this.#isRunStateStale ? this.#readRunState() : [];
+    return [SET_PROGRESS_POLL_TIMER, execute('sample', 'query-migrate'), ...poll];
   }
 
   /**
@@ -211,11 +220,11 @@ export class StreamSource {
    * A query may come too late to tell, because the migration of a paused VM can finish at once.
    */
   #countPass(): Effects {
-    if (this.#passesInPause === null) return [];
-    this.#passesInPause += 1;
+    if (this.#passesSincePause === null) return [];
+    this.#passesSincePause += 1;
     const { phase, isPausedByOperator } = this.#switchover;
     const isUnreportedPause =
-      this.#passesInPause === 2 && phase === 'copying' && !isPausedByOperator;
+      this.#passesSincePause === 2 && phase === 'copying' && !isPausedByOperator;
     return isUnreportedPause ? this.#switchover.recordRunState('paused') : [];
   }
 

@@ -18,7 +18,7 @@ export type ChangeResult =
   | { readonly ok: true; readonly configuration: Configuration }
   | { readonly ok: false; readonly code: ConfigurationRejectionCode };
 
-interface Draft {
+interface ConfigurationDraft {
   readonly voters: Set<ReplicaId>;
   readonly votersOutgoing: Set<ReplicaId>;
   readonly learners: Set<ReplicaId>;
@@ -46,33 +46,33 @@ export function changeConfiguration(
       if (isJoint(configuration)) return refused('alreadyJoint');
       if (configuration.voters.size === 0) return refused('noVoters');
       for (const id of configuration.voters) draft.votersOutgoing.add(id);
-      apply(draft, changes);
+      applyChanges(draft, changes);
       return draft.voters.size === 0 ? refused('noVoters') : accepted(draft, options.autoLeave);
     case 'simple':
       if (isJoint(configuration)) return refused('alreadyJoint');
-      apply(draft, changes);
+      applyChanges(draft, changes);
       if (draft.voters.size === 0) return refused('noVoters');
       if (countDifferences(configuration.voters, draft.voters) > 1) return refused('notSimple');
       return accepted(draft, false);
   }
 }
 
-function apply(draft: Draft, changes: readonly ConfigurationChange[]): void {
+function applyChanges(draft: ConfigurationDraft, changes: readonly ConfigurationChange[]): void {
   for (const { op, id } of changes) {
     if (id === 0) continue;
     switch (op) {
       case 'addVoter':
-        remove(draft, id);
+        removeReplica(draft, id);
         draft.voters.add(id);
         break;
       case 'addLearner':
-        remove(draft, id);
+        removeReplica(draft, id);
         // A replica is never voter and learner at once. An outgoing voter becomes a learner only
         // when the joint configuration ends.
         (draft.votersOutgoing.has(id) ? draft.learnersNext : draft.learners).add(id);
         break;
       case 'remove':
-        remove(draft, id);
+        removeReplica(draft, id);
         break;
       case 'update':
         break;
@@ -80,7 +80,7 @@ function apply(draft: Draft, changes: readonly ConfigurationChange[]): void {
   }
 }
 
-function remove(draft: Draft, id: ReplicaId): void {
+function removeReplica(draft: ConfigurationDraft, id: ReplicaId): void {
   draft.voters.delete(id);
   draft.learners.delete(id);
   draft.learnersNext.delete(id);
@@ -93,7 +93,7 @@ function countDifferences(a: ReadonlySet<ReplicaId>, b: ReadonlySet<ReplicaId>):
   return count;
 }
 
-function draftOf(configuration: Configuration): Draft {
+function draftOf(configuration: Configuration): ConfigurationDraft {
   return {
     voters: new Set(configuration.voters),
     votersOutgoing: new Set(configuration.votersOutgoing),
@@ -103,13 +103,13 @@ function draftOf(configuration: Configuration): Draft {
 }
 
 /** Sorts the sets by id, so that encodings and digests don't depend on the order of joining. */
-function accepted(draft: Draft, autoLeave: boolean): ChangeResult {
-  const ordered = (ids: Set<ReplicaId>) => new Set([...ids].sort((a, b) => a - b));
+function accepted(draft: ConfigurationDraft, autoLeave: boolean): ChangeResult {
+  const sortedIds = (ids: Set<ReplicaId>) => new Set([...ids].sort((a, b) => a - b));
   const configuration = {
-    voters: ordered(draft.voters),
-    votersOutgoing: ordered(draft.votersOutgoing),
-    learners: ordered(draft.learners),
-    learnersNext: ordered(draft.learnersNext),
+    voters: sortedIds(draft.voters),
+    votersOutgoing: sortedIds(draft.votersOutgoing),
+    learners: sortedIds(draft.learners),
+    learnersNext: sortedIds(draft.learnersNext),
     autoLeave,
   };
   return { ok: true, configuration };

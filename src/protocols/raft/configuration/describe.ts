@@ -18,8 +18,10 @@ export function describe(
   const rows = ids.sort((a, b) => a - b).map((id) => ({ id, index: acked.get(id) ?? 0 }));
   const width = rows.length;
   const lines = rows.map(({ id, index }) => {
-    const behind = rows.filter((other) => other.index < index).length;
-    const bar = acked.has(id) ? `${'x'.repeat(behind)}>${' '.repeat(width - behind)}` : null;
+    const votersBehind = rows.filter((other) => other.index < index).length;
+    const bar = acked.has(id)
+      ? `${'x'.repeat(votersBehind)}>${' '.repeat(width - votersBehind)}`
+      : null;
     return `${bar ?? `?${' '.repeat(width)}`} ${String(index).padStart(5)}    (id=${id})\n`;
   });
   return `${' '.repeat(width)}    idx\n${lines.join('')}`;

@@ -43,15 +43,15 @@ export class ConfigurationHistory {
   }
 
   truncate(index: LogIndex): boolean {
-    const before = this.#history.length;
-    this.#history = this.#history.filter((since, at) => at === 0 || since.index < index);
-    return this.#history.length < before;
+    const lengthBefore = this.#history.length;
+    this.#history = this.#history.filter((indexed, at) => at === 0 || indexed.index < index);
+    return this.#history.length < lengthBefore;
   }
 
   at(index: LogIndex): Configuration {
-    const since = this.#history.findLast((each) => each.index <= index);
-    assert(since !== undefined, `the configuration at ${index} is known`);
-    return since.configuration;
+    const indexed = this.#history.findLast((each) => each.index <= index);
+    assert(indexed !== undefined, `the configuration at ${index} is known`);
+    return indexed.configuration;
   }
 
   /** Called when a snapshot replaces the log. */

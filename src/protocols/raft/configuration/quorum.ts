@@ -44,15 +44,15 @@ function majorityValue(voters: ReadonlySet<ReplicaId>, measure: (id: ReplicaId) 
   if (count === 0) return Number.POSITIVE_INFINITY;
   // Clusters are small, so an insertion sort is faster than calling `sort` on every
   // acknowledgement.
-  let known = 0;
+  let sortedCount = 0;
   for (const id of voters) {
     const value = measure(id);
-    let at = known;
+    let at = sortedCount;
     for (; at > 0 && (sortBuffer[at - 1] as number) < value; at -= 1) {
       sortBuffer[at] = sortBuffer[at - 1] as number;
     }
     sortBuffer[at] = value;
-    known += 1;
+    sortedCount += 1;
   }
   return sortBuffer[count >> 1] ?? 0;
 }
@@ -63,13 +63,13 @@ function majorityVote(
 ): VoteResult {
   if (voters.size === 0) return 'won';
   const needed = (voters.size >> 1) + 1;
-  let yes = 0;
-  let missing = 0;
+  let grantedCount = 0;
+  let undecidedCount = 0;
   for (const id of voters) {
     const vote = votes.get(id);
-    if (vote === undefined) missing += 1;
-    else if (vote) yes += 1;
+    if (vote === undefined) undecidedCount += 1;
+    else if (vote) grantedCount += 1;
   }
-  if (yes >= needed) return 'won';
-  return yes + missing >= needed ? 'pending' : 'lost';
+  if (grantedCount >= needed) return 'won';
+  return grantedCount + undecidedCount >= needed ? 'pending' : 'lost';
 }

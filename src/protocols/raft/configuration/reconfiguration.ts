@@ -23,7 +23,7 @@ export type ReconfigurationStep =
   | { readonly type: 'settled' };
 
 /** How many entries a learner may lag and still be promoted. Under load it always lags a little. */
-const LAG_ENTRIES_MAX = 128;
+const PROMOTION_LAG_ENTRIES_MAX = 128;
 
 /** A peer that has not been heard from since `contactSinceUs` is considered down. */
 export function nextReconfiguration(
@@ -58,7 +58,7 @@ function stepForChanges(
   const learnersOnly = changes.every(({ op }) => op === 'addLearner');
   if (learnersOnly) return { type: 'changeConfiguration', mode: 'simple', changes };
   // A configuration without a live quorum could commit nothing until the missing hosts return.
-  if (!hasMajority(votersOf(hosts), isAlive)) return { type: 'wait' };
+  if (!hasMajority(voterNumbersOf(hosts), isAlive)) return { type: 'wait' };
   return { type: 'changeConfiguration', mode: 'enterJoint', changes };
 }
 
@@ -94,17 +94,18 @@ function nextRoleChange(
   isAlive: (number: number) => boolean,
 ): HostCommand | null {
   const matchIndex = peers.find(({ id }) => id === number)?.matchIndex ?? 0;
-  if (!isAlive(number) || matchIndex === 0 || matchIndex + LAG_ENTRIES_MAX < commitIndex)
+  if (!isAlive(number) || matchIndex === 0 || matchIndex + PROMOTION_LAG_ENTRIES_MAX < commitIndex)
     return null;
-  const isBlocked = replaces !== null && !replaces.isFenced && machine.isNeeded(replaces.host);
-  if (isBlocked) return { type: 'seat', host, seat: 'none', replaces: null };
-  const voters = votersOf(machine.hosts.list()).filter(
+  const isReplacedHostNeeded =
+    replaces !== null && !replaces.isFenced && machine.isNeeded(replaces.host);
+  if (isReplacedHostNeeded) return { type: 'seat', host, seat: 'none', replaces: null };
+  const voters = voterNumbersOf(machine.hosts.list()).filter(
     (voter) => replaces === null || voter !== machine.hosts.numberOf(replaces.host),
   );
   if (!hasMajority([...voters, number], isAlive)) return null;
   return { type: 'seat', host, seat: 'voter', replaces: null };
 }
 
-function votersOf(hosts: readonly GroupHost[]): readonly number[] {
+function voterNumbersOf(hosts: readonly GroupHost[]): readonly number[] {
   return hosts.filter(({ seat: role }) => role === 'voter').map(({ number }) => number);
 }

@@ -5,18 +5,18 @@ import type { ReplicaState } from '../state.ts';
 
 export function dropLeaderReads(state: ReplicaState): void {
   const { reads } = state;
-  for (const { from, requestId } of [...reads.confirming, ...reads.unstarted]) {
+  for (const { from, requestId } of [...reads.awaitingQuorum, ...reads.awaitingRound]) {
     if (from === null) rejectRead(state, requestId, 'leaderChanged');
   }
-  reads.confirming = [];
-  reads.unstarted = [];
+  reads.awaitingQuorum = [];
+  reads.awaitingRound = [];
 }
 
 export function dropForwardedReads(state: ReplicaState): void {
-  for (const requestId of state.reads.forwarded.keys()) {
+  for (const requestId of state.reads.forwardedDeadlinesUs.keys()) {
     rejectRead(state, requestId, 'leaderChanged');
   }
-  state.reads.forwarded.clear();
+  state.reads.forwardedDeadlinesUs.clear();
 }
 
 export function rejectRead(

@@ -5,16 +5,16 @@
  * voters rejects other candidates for an election timeout T on its own clock. With clock drift of
  * at most r, no other leader can be elected before t + T * (1 - r) / (1 + r) on our clock.
  */
-import { confirmedRoundUs, startWaitingReads } from '../replication/heartbeat.ts';
+import { confirmedRoundStartUs, startWaitingReads } from '../replication/heartbeat.ts';
 import type { ReplicaState } from '../state.ts';
 import type { ReadGuarantee, ReadIndexReply, ReadIndexRequest } from '../types.ts';
 import { rejectRead } from './read-drop.ts';
 import { answerRead } from './read-release.ts';
 
-const MILLION = 1_000_000;
+const PPM_SCALE = 1_000_000;
 
-export function read(state: ReplicaState, requestId: number, guarantee: ReadGuarantee): void {
-  if (guarantee.kind === 'stale') return answerRead(state, requestId, state.applied, 'stale');
+export function startRead(state: ReplicaState, requestId: number, guarantee: ReadGuarantee): void {
+  if (guarantee.kind === 'stale') return answerRead(state, requestId, state.appliedIndex, 'stale');
   if (state.reads.count >= state.limits.waitingReads) {
     return rejectRead(state, requestId, 'tooManyReads');
   }
@@ -22,7 +22,7 @@ export function read(state: ReplicaState, requestId: number, guarantee: ReadGuar
   if (state.leader === null) return rejectRead(state, requestId, 'notLeader');
   // A lease is valid only on the leader's clock, so a follower asks the leader for a read index.
   const deadlineUs = state.nowUs + 2 * state.timing.electionUs;
-  state.reads.forwarded.set(requestId, deadlineUs);
+  state.reads.forwardedDeadlinesUs.set(requestId, deadlineUs);
   const { incarnation } = state.reads;
   const { leader: to, term } = state;
   state.send(
@@ -32,19 +32,19 @@ export function read(state: ReplicaState, requestId: number, guarantee: ReadGuar
 }
 
 function readAsLeader(state: ReplicaState, requestId: number, guarantee: ReadGuarantee): void {
-  const isLeased = guarantee.kind === 'lease' && holdsLease(state, guarantee.maxDriftPpm);
-  if (isLeased) return answerRead(state, requestId, state.commit, 'lease');
-  state.reads.unstarted.push({ requestId, from: null });
+  const hasValidLease = guarantee.kind === 'lease' && holdsLease(state, guarantee.maxDriftPpm);
+  if (hasValidLease) return answerRead(state, requestId, state.commit, 'lease');
+  state.reads.awaitingRound.push({ requestId, from: null });
   startWaitingReads(state);
 }
 
 function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
   // Reject an invalid clock drift bound: a negative one would make the lease last too long.
-  if (!(maxDriftPpm >= 0 && maxDriftPpm < MILLION)) return false;
+  if (!(maxDriftPpm >= 0 && maxDriftPpm < PPM_SCALE)) return false;
   if (state.leaseRevoked || !state.hasCommittedInTerm) return false;
   const { electionUs } = state.timing;
-  const leaseUs = Math.floor((electionUs * (MILLION - maxDriftPpm)) / (MILLION + maxDriftPpm));
-  return state.nowUs < confirmedRoundUs(state) + leaseUs;
+  const leaseUs = Math.floor((electionUs * (PPM_SCALE - maxDriftPpm)) / (PPM_SCALE + maxDriftPpm));
+  return state.nowUs < confirmedRoundStartUs(state) + leaseUs;
 }
 
 /** Handles a follower's request for a read index, with which it serves a linearizable read. */
@@ -62,23 +62,23 @@ export function onReadIndexRequest(state: ReplicaState, message: ReadIndexReques
     } as const;
     return state.send({ ...reply, index: null }, 'term');
   }
-  state.reads.unstarted.push({ requestId, from: { id: from, incarnation } });
+  state.reads.awaitingRound.push({ requestId, from: { id: from, incarnation } });
   startWaitingReads(state);
 }
 
 export function onReadIndexReply(state: ReplicaState, message: ReadIndexReply): void {
   const { reads } = state;
   if (message.incarnation !== reads.incarnation || message.from !== state.leader) return;
-  if (!reads.forwarded.delete(message.requestId)) return;
+  if (!reads.forwardedDeadlinesUs.delete(message.requestId)) return;
   if (message.index === null) return rejectRead(state, message.requestId, 'leaderChanged');
   answerRead(state, message.requestId, message.index, 'linearizable');
 }
 
 /** Rejects the forwarded reads that timed out because the request or the reply was lost. */
 export function expireForwardedReads(state: ReplicaState): void {
-  for (const [requestId, deadlineUs] of state.reads.forwarded) {
+  for (const [requestId, deadlineUs] of state.reads.forwardedDeadlinesUs) {
     if (deadlineUs > state.nowUs) continue;
-    state.reads.forwarded.delete(requestId);
+    state.reads.forwardedDeadlinesUs.delete(requestId);
     rejectRead(state, requestId, 'leaderChanged');
   }
 }

@@ -11,12 +11,12 @@ export interface WaitingRead {
   readonly from: { readonly id: ReplicaId; readonly incarnation: number } | null;
 }
 
-export interface ConfirmingRead extends WaitingRead {
+export interface ReadAwaitingQuorum extends WaitingRead {
   readonly round: number;
   readonly index: LogIndex;
 }
 
-export interface ApplyingRead {
+export interface ReadAwaitingApply {
   readonly requestId: number;
   readonly index: LogIndex;
   readonly guarantee: ReadGuarantee['kind'];
@@ -29,27 +29,27 @@ export class ReadQueue {
   round = 0;
   readonly #roundStartsUs: Map<number, number> = new Map();
   /** Leader: reads that wait for the term's first commit or for the current round to finish. */
-  unstarted: WaitingRead[] = [];
+  awaitingRound: WaitingRead[] = [];
   /** Leader: reads that wait for a quorum to acknowledge their round, in round order. */
-  confirming: ConfirmingRead[] = [];
+  awaitingQuorum: ReadAwaitingQuorum[] = [];
   /** Follower: the deadlines of reads that were forwarded to the leader, by request id. */
-  readonly forwarded: Map<number, number> = new Map();
+  readonly forwardedDeadlinesUs: Map<number, number> = new Map();
   /** Reads that have their read index and wait for the state machine to apply it. */
-  applying: ApplyingRead[] = [];
+  awaitingApply: ReadAwaitingApply[] = [];
 
   constructor(incarnation: number) {
     this.incarnation = incarnation;
   }
 
   get count(): number {
-    const leading = this.unstarted.length + this.confirming.length;
-    return leading + this.forwarded.size + this.applying.length;
+    const leaderReadCount = this.awaitingRound.length + this.awaitingQuorum.length;
+    return leaderReadCount + this.forwardedDeadlinesUs.size + this.awaitingApply.length;
   }
 
   beginRound(nowUs: number): number {
     this.round += 1;
     this.#roundStartsUs.set(this.round, nowUs);
-    this.#roundStartsUs.delete(this.round - ROUNDS_KEPT);
+    this.#roundStartsUs.delete(this.round - ROUND_START_TIMES_KEPT);
     return this.round;
   }
 
@@ -68,4 +68,4 @@ export class ReadQueue {
 /**
  * How many heartbeat rounds' start times are kept. A read lease from an older round has expired.
  */
-const ROUNDS_KEPT = 1024;
+const ROUND_START_TIMES_KEPT = 1024;

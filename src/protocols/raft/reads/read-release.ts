@@ -8,18 +8,18 @@ export function answerRead(
   index: LogIndex,
   guarantee: ReadGuarantee['kind'],
 ): void {
-  if (state.applied < index) {
-    state.reads.applying.push({ requestId, index, guarantee });
+  if (state.appliedIndex < index) {
+    state.reads.awaitingApply.push({ requestId, index, guarantee });
     return;
   }
-  state.emit({ type: 'readReady', requestId, index: state.applied, guarantee });
+  state.emit({ type: 'readReady', requestId, index: state.appliedIndex, guarantee });
 }
 
-export function releaseReads(state: ReplicaState): void {
+export function answerAppliedReads(state: ReplicaState): void {
   const { reads } = state;
-  if (reads.applying.length === 0) return;
-  const waiting = reads.applying;
-  reads.applying = [];
+  if (reads.awaitingApply.length === 0) return;
+  const waiting = reads.awaitingApply;
+  reads.awaitingApply = [];
   for (const { requestId, index, guarantee } of waiting) {
     answerRead(state, requestId, index, guarantee);
   }

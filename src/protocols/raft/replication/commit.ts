@@ -10,11 +10,11 @@ import { quorumValue } from '../configuration/quorum.ts';
 import { entryBytes } from '../entry-size.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
-import { handOver } from '../succession.ts';
+import { handOverLeadership } from '../succession.ts';
 import type { LogIndex } from '../types.ts';
 import { startWaitingReads } from './heartbeat.ts';
-import { appendOwn } from './leader-log.ts';
-import { broadcastCommitIndex, replicate } from './replication.ts';
+import { appendAsLeader } from './leader-log.ts';
+import { broadcastCommitIndex, replicateToAll } from './replication.ts';
 
 export function advanceCommit(state: ReplicaState): void {
   if (state.role !== 'leader') return;
@@ -25,14 +25,14 @@ export function advanceCommit(state: ReplicaState): void {
   if (index <= state.commit || log.termAt(index) !== state.term) return;
   const from = state.commit + 1;
   state.commit = index;
-  releaseUncommitted(state, from, index);
+  reduceUncommittedBytes(state, from, index);
   broadcastCommitIndex(state);
   handToStateMachine(state);
   startWaitingReads(state);
   continueMembershipChange(state);
 }
 
-function releaseUncommitted(state: ReplicaState, from: LogIndex, to: LogIndex): void {
+function reduceUncommittedBytes(state: ReplicaState, from: LogIndex, to: LogIndex): void {
   if (state.uncommittedBytes === 0) return;
   for (let index = from; index <= to; index += 1) {
     const entry = state.log.at(index);
@@ -46,16 +46,16 @@ function continueMembershipChange(state: ReplicaState): void {
   const { configuration, configurations } = state;
   if (configurations.currentIndex > state.commit) return;
   if (isJoint(configuration) && configuration.autoLeave) {
-    const left = changeConfiguration(configuration, 'leaveJoint', [], { autoLeave: false });
-    if (left.ok) {
-      appendOwn(state, { kind: 'configuration', configuration: left.configuration });
-      replicate(state);
+    const leaveResult = changeConfiguration(configuration, 'leaveJoint', [], { autoLeave: false });
+    if (leaveResult.ok) {
+      appendAsLeader(state, { kind: 'configuration', configuration: leaveResult.configuration });
+      replicateToAll(state);
     }
     return;
   }
   // A removed leader leads until the others have committed the removal (thesis, 4.2.2).
   if (!isVoter(configuration, state.id)) {
-    handOver(state);
+    handOverLeadership(state);
     becomeFollower(state, state.term, null, 'this replica is no longer a voter');
   }
 }
@@ -64,7 +64,7 @@ function continueMembershipChange(state: ReplicaState): void {
  * Advances a follower's commit index. The caller ensures that our log matches the leader's up to
  * it.
  */
-export function commitTo(state: ReplicaState, index: LogIndex): void {
+export function advanceFollowerCommit(state: ReplicaState, index: LogIndex): void {
   if (index <= state.commit) return;
   state.commit = index;
   handToStateMachine(state);

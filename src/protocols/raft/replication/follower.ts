@@ -7,13 +7,13 @@ import { acceptQuiescence } from '../quiescence.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
 import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../types.ts';
-import { commitTo } from './commit.ts';
+import { advanceFollowerCommit } from './commit.ts';
 
 /** There is one leader per term, so the sender of a leader message in our term is that leader. */
 export function recordLeaderContact(state: ReplicaState, from: ReplicaId): void {
   assert(state.role !== 'leader', 'there is one leader in a term');
   becomeFollower(state, state.term, from, 'received a message from the leader');
-  state.lastContactUs = state.nowUs;
+  state.lastLeaderContactUs = state.nowUs;
   state.postponeElection();
 }
 
@@ -24,9 +24,9 @@ export function onAppendRequest(state: ReplicaState, message: AppendRequest): vo
   if (previousIndex < state.commit) {
     // Committed entries match on all replicas, so tell the leader to continue from our commit
     // index.
-    return acknowledge(state, message, state.commit);
+    return acknowledgeAppend(state, message, state.commit);
   }
-  if (!log.matches(previousIndex, previousTerm)) return refuse(state, message);
+  if (!log.matches(previousIndex, previousTerm)) return rejectAppend(state, message);
   const firstMismatchIndex = entries.findIndex(({ index, term }) => !log.matches(index, term));
   const newEntries = firstMismatchIndex < 0 ? [] : entries.slice(firstMismatchIndex);
   const first = newEntries[0];
@@ -35,27 +35,27 @@ export function onAppendRequest(state: ReplicaState, message: AppendRequest): vo
     state.append(newEntries);
   }
   const lastIndex = previousIndex + entries.length;
-  acknowledge(state, message, lastIndex);
-  commitTo(state, Math.min(message.commit, lastIndex));
+  acknowledgeAppend(state, message, lastIndex);
+  advanceFollowerCommit(state, Math.min(message.commit, lastIndex));
 }
 
 /** Acknowledges entries only once they are durable, so the reply may wait for a write. */
-function acknowledge(state: ReplicaState, message: AppendRequest, matchIndex: number): void {
+function acknowledgeAppend(state: ReplicaState, message: AppendRequest, matchIndex: number): void {
   const { from: to, round, entries } = message;
-  const { term, acknowledged } = state;
-  if (state.lostEnd !== null) {
+  const { term, lastAcknowledgement } = state;
+  if (state.lostTailEnd !== null) {
     repairLostTail(state, { index: matchIndex, term: state.log.termAt(matchIndex) ?? 0 });
   }
   const isAlreadyAcknowledged =
-    acknowledged.matchIndex === matchIndex &&
-    acknowledged.round === round &&
-    acknowledged.term === term;
+    lastAcknowledgement.matchIndex === matchIndex &&
+    lastAcknowledgement.round === round &&
+    lastAcknowledgement.term === term;
   // Do not repeat an identical reply to an append that carries no entries. When the leader needs a
   // fresh reply, it raises the heartbeat round number, so the reply is no longer identical.
   if (isAlreadyAcknowledged && entries.length === 0) return;
-  acknowledged.matchIndex = matchIndex;
-  acknowledged.round = round;
-  acknowledged.term = term;
+  lastAcknowledgement.matchIndex = matchIndex;
+  lastAcknowledgement.round = round;
+  lastAcknowledgement.term = term;
   const isStable = matchIndex <= state.log.stableIndex;
   state.send(
     { type: 'appendReply', from: state.id, to, term, round, matchIndex, refused: null },
@@ -63,9 +63,9 @@ function acknowledge(state: ReplicaState, message: AppendRequest, matchIndex: nu
   );
 }
 
-function refuse(state: ReplicaState, message: AppendRequest): void {
+function rejectAppend(state: ReplicaState, message: AppendRequest): void {
   const { from: to, round, previousIndex, previousTerm } = message;
-  const damaged = state.lostEnd !== null;
+  const damaged = state.lostTailEnd !== null;
   const hint = damaged
     ? lastTrustedPosition(state)
     : state.log.lastPossibleMatch(previousIndex, previousTerm);
@@ -79,14 +79,14 @@ function refuse(state: ReplicaState, message: AppendRequest): void {
 export function onHeartbeat(state: ReplicaState, message: Heartbeat): void {
   recordLeaderContact(state, message.from);
   const { from: to, round } = message;
-  const rest = acceptQuiescence(state, message);
+  const quiescenceFields = acceptQuiescence(state, message);
   state.send(
-    { type: 'heartbeatReply', from: state.id, to, term: state.term, round, ...rest },
+    { type: 'heartbeatReply', from: state.id, to, term: state.term, round, ...quiescenceFields },
     'term',
   );
   detectLostTail(state, message.commit);
-  if (state.lostEnd !== null) reportDamage(state, message, state.lostEnd.index);
-  commitTo(state, Math.min(message.commit, state.log.lastIndex));
+  if (state.lostTailEnd !== null) reportLostTail(state, message, state.lostTailEnd.index);
+  advanceFollowerCommit(state, Math.min(message.commit, state.log.lastIndex));
 }
 
 /**
@@ -94,8 +94,8 @@ export function onHeartbeat(state: ReplicaState, message: Heartbeat): void {
  * tail was silently lost (a lost write, or a restored backup), so treat it as corrupt.
  */
 function detectLostTail(state: ReplicaState, commit: LogIndex): void {
-  if (state.lostEnd !== null || commit <= state.log.lastIndex) return;
-  state.lostEnd = { index: commit, term: state.term };
+  if (state.lostTailEnd !== null || commit <= state.log.lastIndex) return;
+  state.lostTailEnd = { index: commit, term: state.term };
 }
 
 /**
@@ -107,7 +107,7 @@ function lastTrustedPosition({ log, commit }: ReplicaState): LogPosition {
 }
 
 /** Tells the leader that we lost acknowledged entries. It has no other way to find out. */
-function reportDamage(
+function reportLostTail(
   state: ReplicaState,
   { from: to, round }: Heartbeat,
   damagedIndex: LogIndex,

@@ -9,8 +9,8 @@ import { endQuiescence, quiesceIfAccepted, quiescenceToAnnounce } from '../quies
 import { answerRead } from '../reads/read-release.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
-import { expireTransfer, handOver } from '../succession.ts';
-import type { Progress } from './progress.ts';
+import { expireLeadershipTransfer, handOverLeadership } from '../succession.ts';
+import type { FollowerProgress } from './progress.ts';
 
 export function onHeartbeatTimer(state: ReplicaState): void {
   if (state.role !== 'leader') return;
@@ -24,11 +24,11 @@ export function onHeartbeatTimer(state: ReplicaState): void {
     );
   }
   if (state.isDiskStalled) {
-    handOver(state);
+    handOverLeadership(state);
     return becomeFollower(state, state.term, null, 'the disk stalled');
   }
-  expireTransfer(state);
-  beginRound(state);
+  expireLeadershipTransfer(state);
+  beginHeartbeatRound(state);
   armHeartbeat(state);
   // A leader without followers gets no reply that could begin its rest.
   quiesceIfAccepted(state);
@@ -43,21 +43,29 @@ export function armHeartbeat(state: ReplicaState): void {
  * Starts a round of heartbeats to all followers. Once a quorum has replied, this replica has
  * confirmed its leadership for the reads that are waiting now.
  */
-export function beginRound(state: ReplicaState): void {
+export function beginHeartbeatRound(state: ReplicaState): void {
   const { reads } = state;
   const round = reads.beginRound(state.nowUs);
   if (state.hasCommittedInTerm) {
-    for (const read of reads.unstarted) {
-      reads.confirming.push({ ...read, round, index: state.commit });
+    for (const read of reads.awaitingRound) {
+      reads.awaitingQuorum.push({ ...read, round, index: state.commit });
     }
-    reads.unstarted = [];
+    reads.awaitingRound = [];
   }
-  const rest = quiescenceToAnnounce(state);
+  const quiescenceFields = quiescenceToAnnounce(state);
   for (const peer of state.peers.values()) {
     const commit = Math.min(state.commit, peer.matchIndex);
     const { id: to } = peer;
     state.send(
-      { type: 'heartbeat', from: state.id, to, term: state.term, commit, round, ...rest },
+      {
+        type: 'heartbeat',
+        from: state.id,
+        to,
+        term: state.term,
+        commit,
+        round,
+        ...quiescenceFields,
+      },
       'term',
     );
   }
@@ -70,31 +78,35 @@ export function beginRound(state: ReplicaState): void {
  */
 export function startWaitingReads(state: ReplicaState): void {
   const { reads } = state;
-  if (reads.unstarted.length === 0 || reads.confirming.length > 0) return;
-  if (state.hasCommittedInTerm) beginRound(state);
+  if (reads.awaitingRound.length === 0 || reads.awaitingQuorum.length > 0) return;
+  if (state.hasCommittedInTerm) beginHeartbeatRound(state);
 }
 
 /**
  * Records a follower's reply to heartbeat round `round`. It shows that the follower is alive and
  * still accepted this leader when the round began, which may release waiting reads.
  */
-export function recordContact(state: ReplicaState, peer: Progress, round: number): void {
+export function recordFollowerContact(
+  state: ReplicaState,
+  peer: FollowerProgress,
+  round: number,
+): void {
   peer.lastContactUs = state.nowUs;
   if (round <= peer.ackedRound) return;
   assert(round <= state.reads.round, 'a heartbeat round begins before it is acknowledged');
   peer.ackedRound = round;
-  peer.ackedRoundUs = state.reads.roundStartUs(round) ?? peer.ackedRoundUs;
+  peer.ackedRoundStartUs = state.reads.roundStartUs(round) ?? peer.ackedRoundStartUs;
   confirmReads(state);
 }
 
 function confirmReads(state: ReplicaState): void {
   const { reads } = state;
-  if (reads.confirming.length === 0) return;
-  const confirmed = quorumValue(state.configuration, (id) =>
+  if (reads.awaitingQuorum.length === 0) return;
+  const confirmedRound = quorumValue(state.configuration, (id) =>
     id === state.id ? reads.round : (state.peers.get(id)?.ackedRound ?? 0),
   );
-  const count = reads.confirming.findIndex(({ round }) => round > confirmed);
-  const ready = reads.confirming.splice(0, count < 0 ? reads.confirming.length : count);
+  const count = reads.awaitingQuorum.findIndex(({ round }) => round > confirmedRound);
+  const ready = reads.awaitingQuorum.splice(0, count < 0 ? reads.awaitingQuorum.length : count);
   for (const { requestId, from, index } of ready) {
     if (from === null) answerRead(state, requestId, index, 'linearizable');
     else {
@@ -116,8 +128,10 @@ export function quorumContactUs(state: ReplicaState): number {
 }
 
 /** The start time of the latest round of heartbeats that a quorum has acknowledged. */
-export function confirmedRoundUs(state: ReplicaState): number {
+export function confirmedRoundStartUs(state: ReplicaState): number {
   return quorumValue(state.configuration, (id) =>
-    id === state.id ? state.nowUs : (state.peers.get(id)?.ackedRoundUs ?? Number.NEGATIVE_INFINITY),
+    id === state.id
+      ? state.nowUs
+      : (state.peers.get(id)?.ackedRoundStartUs ?? Number.NEGATIVE_INFINITY),
   );
 }

@@ -10,7 +10,7 @@ interface InflightAppend {
   readonly bytes: number;
 }
 
-export class Inflights {
+export class InflightWindow {
   readonly #messagesMax: number;
   readonly #bytesMax: number;
   #appends: InflightAppend[] = [];
@@ -46,9 +46,9 @@ export class Inflights {
 
   freeThrough(index: LogIndex): void {
     let count = 0;
-    for (const flight of this.#appends) {
-      if (flight.lastIndex > index) break;
-      this.#bytes -= flight.bytes;
+    for (const append of this.#appends) {
+      if (append.lastIndex > index) break;
+      this.#bytes -= append.bytes;
       count += 1;
     }
     if (count > 0) this.#appends.splice(0, count);

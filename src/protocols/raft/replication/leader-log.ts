@@ -3,21 +3,21 @@
  */
 import { membersOf } from '../configuration/configuration.ts';
 import { entryBytes } from '../entry-size.ts';
-import { releasePinned } from '../snapshots/pins.ts';
+import { discardUnusedSnapshots } from '../snapshots/pins.ts';
 import type { ReplicaState } from '../state.ts';
 import type { Configuration, Entry, LogIndex, Term } from '../types.ts';
-import { Progress } from './progress.ts';
+import { FollowerProgress } from './progress.ts';
 
 export type NewEntry =
   | { readonly kind: 'noop' }
   | { readonly kind: 'command'; readonly data: Uint8Array }
   | { readonly kind: 'configuration'; readonly configuration: Configuration };
 
-export function appendOwn(state: ReplicaState, content: NewEntry): Entry {
+export function appendAsLeader(state: ReplicaState, content: NewEntry): Entry {
   const entry = entryOf(content, state.log.lastIndex + 1, state.term);
   state.append([entry]);
   if (entry.kind === 'command') state.uncommittedBytes += entryBytes(entry);
-  if (entry.kind === 'configuration') trackMembers(state);
+  if (entry.kind === 'configuration') syncPeersWithConfiguration(state);
   return entry;
 }
 
@@ -33,18 +33,18 @@ function entryOf(content: NewEntry, index: LogIndex, term: Term): Entry {
 }
 
 /**
- * Keeps one `Progress` per other member of the configuration. A removed member gets no more
+ * Keeps one `FollowerProgress` per other member of the configuration. A removed member gets no more
  * messages.
  */
-export function trackMembers(state: ReplicaState): void {
+export function syncPeersWithConfiguration(state: ReplicaState): void {
   const members = membersOf(state.configuration).filter((id) => id !== state.id);
   for (const id of members) {
     if (state.peers.has(id)) continue;
     const next = state.log.lastIndex;
-    state.peers.set(id, new Progress(id, Math.max(next, 1), state.limits, state.nowUs));
+    state.peers.set(id, new FollowerProgress(id, Math.max(next, 1), state.limits, state.nowUs));
   }
   for (const id of [...state.peers.keys()]) {
     if (!members.includes(id)) state.peers.delete(id);
   }
-  releasePinned(state);
+  discardUnusedSnapshots(state);
 }

@@ -1,20 +1,20 @@
 /** The leader's handling of its followers' replies. */
 
-import { recordPeerRest } from '../quiescence.ts';
-import { releasePinned } from '../snapshots/pins.ts';
-import { onSnapshotProgress, resumeTransfer } from '../snapshots/transfer.ts';
+import { recordPeerQuiescence } from '../quiescence.ts';
+import { discardUnusedSnapshots } from '../snapshots/pins.ts';
+import { onSnapshotProgress, resendOfferIfStalled } from '../snapshots/transfer.ts';
 import type { ReplicaState } from '../state.ts';
-import { continueTransfer } from '../succession.ts';
+import { continueLeadershipTransfer } from '../succession.ts';
 import type { AppendReply, HeartbeatReply, LogIndex, SnapshotReply } from '../types.ts';
 import { advanceCommit } from './commit.ts';
-import { recordContact } from './heartbeat.ts';
-import type { Progress } from './progress.ts';
+import { recordFollowerContact } from './heartbeat.ts';
+import type { FollowerProgress } from './progress.ts';
 import { probeForLostAppends, replicateTo } from './replication.ts';
 
 export function onAppendReply(state: ReplicaState, message: AppendReply): void {
   const peer = peerOf(state, message);
   if (peer === null) return;
-  recordContact(state, peer, message.round);
+  recordFollowerContact(state, peer, message.round);
   if (message.matchIndex !== null) return onAppendAcknowledged(state, peer, message.matchIndex);
   if (message.refused !== null) onAppendRejected(state, peer, message.refused);
 }
@@ -22,38 +22,38 @@ export function onAppendReply(state: ReplicaState, message: AppendReply): void {
 export function onHeartbeatReply(state: ReplicaState, message: HeartbeatReply): void {
   const peer = peerOf(state, message);
   if (peer === null) return;
-  recordContact(state, peer, message.round);
-  recordPeerRest(state, peer, message);
-  if (peer.state === 'snapshot') resumeTransfer(state, peer);
+  recordFollowerContact(state, peer, message.round);
+  recordPeerQuiescence(state, peer, message);
+  if (peer.state === 'snapshot') resendOfferIfStalled(state, peer);
   else probeForLostAppends(state, peer);
 }
 
 export function onSnapshotReply(state: ReplicaState, message: SnapshotReply): void {
   const peer = peerOf(state, message);
   if (peer === null) return;
-  recordContact(state, peer, message.round);
+  recordFollowerContact(state, peer, message.round);
   if (onSnapshotProgress(state, peer, message)) onAppendAcknowledged(state, peer, message.index);
 }
 
 /** Null if the sender is no longer a member, or if this replica is not the leader. */
-function peerOf(state: ReplicaState, message: { readonly from: number }): Progress | null {
+function peerOf(state: ReplicaState, message: { readonly from: number }): FollowerProgress | null {
   return state.role === 'leader' ? (state.peers.get(message.from) ?? null) : null;
 }
 
-function onAppendAcknowledged(state: ReplicaState, peer: Progress, index: LogIndex): void {
-  const sent = peer.transfer;
+function onAppendAcknowledged(state: ReplicaState, peer: FollowerProgress, index: LogIndex): void {
+  const snapshotTransfer = peer.snapshotTransfer;
   const hasAdvanced = peer.acknowledge(index);
-  if (sent !== null && peer.transfer === null) releasePinned(state);
+  if (snapshotTransfer !== null && peer.snapshotTransfer === null) discardUnusedSnapshots(state);
   if (hasAdvanced) advanceCommit(state);
   if (state.role !== 'leader') return;
   replicateTo(state, peer);
-  continueTransfer(state, peer);
+  continueLeadershipTransfer(state, peer);
 }
 
 /** Handles a rejected append by backing up `nextIndex`, a whole term at a time. */
 function onAppendRejected(
   state: ReplicaState,
-  peer: Progress,
+  peer: FollowerProgress,
   refusal: NonNullable<AppendReply['refused']>,
 ): void {
   const { previousIndex, hintIndex, hintTerm, damaged } = refusal;

@@ -9,7 +9,7 @@
  */
 import { assert } from '../../../util/assert.ts';
 import type { LogIndex, RaftLimits, ReplicaId, Snapshot } from '../types.ts';
-import { Inflights } from './inflights.ts';
+import { InflightWindow } from './inflights.ts';
 
 export interface SnapshotTransfer {
   readonly snapshot: Snapshot;
@@ -22,13 +22,13 @@ export interface SnapshotTransfer {
   lastSentUs: number;
 }
 
-export class Progress {
+export class FollowerProgress {
   readonly id: ReplicaId;
   state: 'probe' | 'replicate' | 'snapshot' = 'probe';
   matchIndex: LogIndex = 0;
   nextIndex: LogIndex;
-  readonly inflights: Inflights;
-  transfer: SnapshotTransfer | null = null;
+  readonly inflights: InflightWindow;
+  snapshotTransfer: SnapshotTransfer | null = null;
   /**
    * An append that tests where the logs match is in flight. No other is sent until the follower
    * answers it or a heartbeat.
@@ -39,7 +39,7 @@ export class Progress {
   lastContactUs: number;
   /** The latest heartbeat round that the follower acknowledged, and when that round began. */
   ackedRound = 0;
-  ackedRoundUs: number = Number.NEGATIVE_INFINITY;
+  ackedRoundStartUs: number = Number.NEGATIVE_INFINITY;
   lastResendUs: number = Number.NEGATIVE_INFINITY;
   canQuiesce = false;
   /** The end of the rest that the follower has accepted, and of the last one that it took. */
@@ -49,7 +49,7 @@ export class Progress {
   constructor(id: ReplicaId, nextIndex: LogIndex, limits: RaftLimits, nowUs: number) {
     this.id = id;
     this.nextIndex = nextIndex;
-    this.inflights = new Inflights(limits.inflightMessages, limits.inflightBytes);
+    this.inflights = new InflightWindow(limits.inflightMessages, limits.inflightBytes);
     // A new member has had no chance to reply yet, so measure its silence from now.
     this.lastContactUs = nowUs;
   }
@@ -70,7 +70,10 @@ export class Progress {
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
     this.inflights.freeThrough(this.matchIndex);
     if (this.state === 'probe') this.#enter('replicate', this.matchIndex + 1);
-    else if (this.transfer !== null && this.matchIndex >= this.transfer.snapshot.index) {
+    else if (
+      this.snapshotTransfer !== null &&
+      this.matchIndex >= this.snapshotTransfer.snapshot.index
+    ) {
       this.#enter('replicate', this.matchIndex + 1);
     }
     return hasAdvanced;
@@ -82,7 +85,7 @@ export class Progress {
 
   sendSnapshot(snapshot: Snapshot, nowUs: number): void {
     this.#enter('snapshot', Math.max(this.nextIndex, this.matchIndex + 1));
-    this.transfer = {
+    this.snapshotTransfer = {
       snapshot,
       acknowledgedBytes: 0,
       requestedOffset: null,
@@ -90,12 +93,12 @@ export class Progress {
     };
   }
 
-  #enter(state: Progress['state'], nextIndex: LogIndex): void {
+  #enter(state: FollowerProgress['state'], nextIndex: LogIndex): void {
     assert(nextIndex > this.matchIndex, 'nextIndex is above matchIndex');
     this.state = state;
     this.nextIndex = nextIndex;
     this.probeSent = false;
-    this.transfer = null;
+    this.snapshotTransfer = null;
     this.inflights.clear();
   }
 }

@@ -5,16 +5,16 @@
 import { entryBytes } from '../entry-size.ts';
 import { offerSnapshot } from '../snapshots/transfer.ts';
 import type { ReplicaState } from '../state.ts';
-import type { Progress } from './progress.ts';
+import type { FollowerProgress } from './progress.ts';
 
 /** Sends as many appends as the follower's state and window allow. */
-export function replicateTo(state: ReplicaState, peer: Progress): void {
+export function replicateTo(state: ReplicaState, peer: FollowerProgress): void {
   while (sendAppend(state, peer)) {
     // The loop ends because each append fills the window further, or pauses probing.
   }
 }
 
-export function replicate(state: ReplicaState): void {
+export function replicateToAll(state: ReplicaState): void {
   for (const peer of state.peers.values()) replicateTo(state, peer);
 }
 
@@ -26,7 +26,8 @@ export function broadcastCommitIndex(state: ReplicaState): void {
   for (const peer of state.peers.values()) {
     replicateTo(state, peer);
     const followerCommit = Math.min(state.commit, peer.nextIndex - 1);
-    if (peer.state === 'replicate' && followerCommit > peer.sentCommitIndex) sendEmpty(state, peer);
+    if (peer.state === 'replicate' && followerCommit > peer.sentCommitIndex)
+      sendEmptyAppend(state, peer);
   }
 }
 
@@ -34,18 +35,18 @@ export function broadcastCommitIndex(state: ReplicaState): void {
  * Detects lost appends by sending an empty append after the last one. If accepted, it acknowledges
  * all earlier ones. If rejected, one was lost. Sent at most once per heartbeat interval.
  */
-export function probeForLostAppends(state: ReplicaState, peer: Progress): void {
+export function probeForLostAppends(state: ReplicaState, peer: FollowerProgress): void {
   if (state.nowUs - peer.lastResendUs < state.timing.heartbeatUs) return;
   const isBehind = peer.matchIndex < state.log.lastIndex;
   if (!isBehind && peer.state === 'replicate') return;
   peer.lastResendUs = state.nowUs;
   peer.probeSent = false;
-  if (peer.state === 'replicate') sendEmpty(state, peer);
-  else if (peer.state === 'probe' && !sendAppend(state, peer)) sendEmpty(state, peer);
+  if (peer.state === 'replicate') sendEmptyAppend(state, peer);
+  else if (peer.state === 'probe' && !sendAppend(state, peer)) sendEmptyAppend(state, peer);
 }
 
 /** Sends one append. Returns false if there are no entries to send or the window is full. */
-function sendAppend(state: ReplicaState, peer: Progress): boolean {
+function sendAppend(state: ReplicaState, peer: FollowerProgress): boolean {
   const { log, limits } = state;
   if (peer.isPaused || peer.nextIndex > log.lastIndex) return false;
   const previousIndex = peer.nextIndex - 1;
@@ -91,7 +92,7 @@ function sendAppend(state: ReplicaState, peer: Progress): boolean {
 }
 
 /** Sends an append without entries at `nextIndex`, as a probe or to pass on the commit index. */
-function sendEmpty(state: ReplicaState, peer: Progress): void {
+function sendEmptyAppend(state: ReplicaState, peer: FollowerProgress): void {
   const previousIndex = peer.nextIndex - 1;
   const previousTerm = state.log.termAt(previousIndex);
   if (previousTerm === null) {

@@ -11,14 +11,15 @@ export function onSnapshotTaken(
   const { index, sizeBytes, digest } = input;
   if (state.pendingSnapshotIndex === index) state.pendingSnapshotIndex = null;
   const term = state.log.termAt(index);
-  const isOvertaken = index <= state.snapshot.index || state.partial?.phase === 'installing';
-  if (isOvertaken || term === null) {
+  const isSuperseded =
+    index <= state.snapshot.index || state.partialSnapshot?.phase === 'installing';
+  if (isSuperseded || term === null) {
     discardSupersededSnapshot(state, { index, sizeBytes, digest });
     return;
   }
   const configuration = state.configurations.at(index);
   replaceSnapshot(state, { index, term, configuration, sizeBytes, digest });
-  compact(state);
+  compactLog(state);
 }
 
 /**
@@ -29,8 +30,9 @@ function discardSupersededSnapshot(
   snapshotInfo: Pick<Snapshot, 'index' | 'sizeBytes' | 'digest'>,
 ): void {
   // Do not discard `snapshotInfo` if it is identical to a snapshot in use, because the two share a file.
-  for (const used of [state.snapshot, state.partial?.snapshot]) {
-    if (used?.index === snapshotInfo.index && used.digest === snapshotInfo.digest) return;
+  for (const snapshotInUse of [state.snapshot, state.partialSnapshot?.snapshot]) {
+    if (snapshotInUse?.index === snapshotInfo.index && snapshotInUse.digest === snapshotInfo.digest)
+      return;
   }
   const { configuration } = state.snapshot;
   const snapshot = { ...snapshotInfo, term: 0, configuration };
@@ -41,12 +43,12 @@ function discardSupersededSnapshot(
  * Deletes log entries that the latest snapshot covers, except for a short tail. Entries are also
  * kept for a follower that is receiving an older snapshot, unless the log has grown too large.
  */
-export function compact(state: ReplicaState): void {
+export function compactLog(state: ReplicaState): void {
   const { log, limits, snapshot } = state;
   let through = snapshot.index - limits.keptTailEntries;
   if (log.bytes <= limits.logBytes) {
-    for (const { transfer } of state.peers.values()) {
-      if (transfer !== null) through = Math.min(through, transfer.snapshot.index);
+    for (const { snapshotTransfer } of state.peers.values()) {
+      if (snapshotTransfer !== null) through = Math.min(through, snapshotTransfer.snapshot.index);
     }
   }
   const throughTerm = log.termAt(through);

@@ -10,15 +10,22 @@ export function replaceSnapshot(state: ReplicaState, snapshot: Snapshot): void {
   state.snapshot = snapshot;
   // The bootstrap snapshot at index 0 has no file.
   if (previous.index > 0) state.pinnedSnapshots.push(previous);
-  releasePinned(state);
+  discardUnusedSnapshots(state);
 }
 
-export function releasePinned(state: ReplicaState): void {
+export function discardUnusedSnapshots(state: ReplicaState): void {
   if (state.pinnedSnapshots.length === 0) return;
-  const sent = new Set([...state.peers.values()].map(({ transfer }) => transfer?.snapshot));
+  const snapshotsBeingSent = new Set(
+    [...state.peers.values()].map(({ snapshotTransfer }) => snapshotTransfer?.snapshot),
+  );
   for (let at = state.pinnedSnapshots.length - 1; at >= 0; at -= 1) {
     const snapshot = state.pinnedSnapshots[at];
-    if (snapshot === undefined || sent.has(snapshot) || snapshot.index > state.applied) continue;
+    if (
+      snapshot === undefined ||
+      snapshotsBeingSent.has(snapshot) ||
+      snapshot.index > state.appliedIndex
+    )
+      continue;
     state.pinnedSnapshots.splice(at, 1);
     state.emit({ type: 'discardSnapshot', snapshot, received: false });
   }

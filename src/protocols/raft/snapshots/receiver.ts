@@ -6,7 +6,7 @@
  */
 
 import { repairLostTail } from '../damage.ts';
-import { commitTo } from '../replication/commit.ts';
+import { advanceFollowerCommit } from '../replication/commit.ts';
 import { recordLeaderContact } from '../replication/follower.ts';
 import type { PartialSnapshot, ReplicaState } from '../state.ts';
 import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../types.ts';
@@ -16,8 +16,9 @@ export function onSnapshotOffer(state: ReplicaState, message: SnapshotOffer): vo
   recordLeaderContact(state, message.from);
   const { snapshot, from, round } = message;
   if (isAlreadyCovered(state, snapshot))
-    return replyWithReceivedBytes(state, from, snapshot, round);
-  const partial = partialOf(state, snapshot) ?? beginReceiving(state, snapshot, round);
+    return replySnapshotInstalled(state, from, snapshot, round);
+  const partial =
+    matchingPartialSnapshot(state, snapshot) ?? beginReceiving(state, snapshot, round);
   sendSnapshotReply(state, from, partial.snapshot, round, partial.issuedBytes);
 }
 
@@ -25,11 +26,11 @@ export function onSnapshotChunk(state: ReplicaState, message: SnapshotChunk): vo
   recordLeaderContact(state, message.from);
   const { snapshot, from, round, offset, data } = message;
   if (isAlreadyCovered(state, snapshot))
-    return replyWithReceivedBytes(state, from, snapshot, round);
-  const partial = partialOf(state, snapshot);
+    return replySnapshotInstalled(state, from, snapshot, round);
+  const partial = matchingPartialSnapshot(state, snapshot);
   if (partial === null) return sendSnapshotReply(state, from, snapshot, round, 0);
-  const isNext = partial.phase === 'receiving' && offset === partial.issuedBytes;
-  if (isNext && data.length > 0 && offset + data.length <= snapshot.sizeBytes) {
+  const isNextChunk = partial.phase === 'receiving' && offset === partial.issuedBytes;
+  if (isNextChunk && data.length > 0 && offset + data.length <= snapshot.sizeBytes) {
     partial.issuedBytes += data.length;
     const isComplete = partial.issuedBytes === snapshot.sizeBytes;
     state.disk.writeChunk(partial.snapshot, offset, data, state.nowUs, isComplete);
@@ -42,7 +43,7 @@ function isAlreadyCovered(state: ReplicaState, snapshot: Snapshot): boolean {
   return snapshot.index <= state.commit || state.log.matches(snapshot.index, snapshot.term);
 }
 
-function replyWithReceivedBytes(
+function replySnapshotInstalled(
   state: ReplicaState,
   to: ReplicaId,
   { index, digest, sizeBytes }: Snapshot,
@@ -63,10 +64,11 @@ function replyWithReceivedBytes(
     },
     'all',
   );
-  commitTo(state, index);
-  const { partial } = state;
-  const isUseless = partial !== null && partial.snapshot.index <= state.commit;
-  if (isUseless && partial.phase === 'receiving') dropPartial(state);
+  advanceFollowerCommit(state, index);
+  const { partialSnapshot } = state;
+  const isPartialObsolete =
+    partialSnapshot !== null && partialSnapshot.snapshot.index <= state.commit;
+  if (isPartialObsolete && partialSnapshot.phase === 'receiving') discardPartialSnapshot(state);
 }
 
 function sendSnapshotReply(
@@ -93,23 +95,28 @@ function sendSnapshotReply(
   );
 }
 
-function partialOf(state: ReplicaState, { index, digest }: Snapshot): PartialSnapshot | null {
-  const { partial } = state;
-  if (partial === null) return null;
-  return partial.snapshot.index === index && partial.snapshot.digest === digest ? partial : null;
+function matchingPartialSnapshot(
+  state: ReplicaState,
+  { index, digest }: Snapshot,
+): PartialSnapshot | null {
+  const { partialSnapshot } = state;
+  if (partialSnapshot === null) return null;
+  return partialSnapshot.snapshot.index === index && partialSnapshot.snapshot.digest === digest
+    ? partialSnapshot
+    : null;
 }
 
 function beginReceiving(state: ReplicaState, snapshot: Snapshot, round: number): PartialSnapshot {
-  const previous = state.partial;
+  const previous = state.partialSnapshot;
   // A delayed offer from the same leader must not discard a newer, partly received snapshot.
   // An offer from a later round is not delayed: the leader has gone back to an older snapshot.
-  const isLate =
+  const isDelayedOffer =
     previous !== null &&
     previous.term === state.term &&
     previous.snapshot.index > snapshot.index &&
     round <= previous.round;
-  if (previous !== null && (isLate || previous.phase === 'installing')) return previous;
-  dropPartial(state);
+  if (previous !== null && (isDelayedOffer || previous.phase === 'installing')) return previous;
+  discardPartialSnapshot(state);
   const partial: PartialSnapshot = {
     snapshot,
     term: state.term,
@@ -117,20 +124,20 @@ function beginReceiving(state: ReplicaState, snapshot: Snapshot, round: number):
     issuedBytes: 0,
     phase: 'receiving',
   };
-  state.partial = partial;
+  state.partialSnapshot = partial;
   if (snapshot.sizeBytes === 0) onSnapshotWritten(state, snapshot);
   return partial;
 }
 
-function dropPartial(state: ReplicaState): void {
-  if (state.partial === null) return;
-  state.emit({ type: 'discardSnapshot', snapshot: state.partial.snapshot, received: true });
-  state.partial = null;
+function discardPartialSnapshot(state: ReplicaState): void {
+  if (state.partialSnapshot === null) return;
+  state.emit({ type: 'discardSnapshot', snapshot: state.partialSnapshot.snapshot, received: true });
+  state.partialSnapshot = null;
 }
 
 /** The last byte is durable, so verify the snapshot's digest. */
 export function onSnapshotWritten(state: ReplicaState, snapshot: Snapshot): void {
-  const partial = partialOf(state, snapshot);
+  const partial = matchingPartialSnapshot(state, snapshot);
   if (partial === null || partial.phase !== 'receiving') return;
   // This write belongs to an earlier attempt, and the transfer has restarted since.
   if (partial.issuedBytes < snapshot.sizeBytes) return;
@@ -139,14 +146,18 @@ export function onSnapshotWritten(state: ReplicaState, snapshot: Snapshot): void
 }
 
 export function onSnapshotVerified(state: ReplicaState, digest: string, ok: boolean): void {
-  const { partial } = state;
-  if (partial === null || partial.snapshot.digest !== digest || partial.phase !== 'verifying') {
+  const { partialSnapshot } = state;
+  if (
+    partialSnapshot === null ||
+    partialSnapshot.snapshot.digest !== digest ||
+    partialSnapshot.phase !== 'verifying'
+  ) {
     return;
   }
-  const { snapshot } = partial;
+  const { snapshot } = partialSnapshot;
   // Discard data that does not match its digest. The next offer starts from offset 0.
-  if (!ok || isAlreadyCovered(state, snapshot)) return dropPartial(state);
-  partial.phase = 'installing';
+  if (!ok || isAlreadyCovered(state, snapshot)) return discardPartialSnapshot(state);
+  partialSnapshot.phase = 'installing';
   state.log.reset(snapshot);
   state.disk.install(snapshot);
   state.configurations.reset(snapshot.index, snapshot.configuration);
@@ -156,7 +167,7 @@ export function onSnapshotVerified(state: ReplicaState, digest: string, ok: bool
 
 /** The snapshot has durably replaced the log, so restore the state machine from it. */
 export function onSnapshotInstalled(state: ReplicaState, snapshot: Snapshot): void {
-  state.partial = null;
+  state.partialSnapshot = null;
   repairLostTail(state, snapshot);
   replaceSnapshot(state, snapshot);
   state.dispatchedIndex = snapshot.index;

@@ -7,9 +7,9 @@
 
 import { STATE_LIMITS, type StateManifest } from '../../../ports/group/shared-state.ts';
 import type { RandomStream } from '../../../ports/random.ts';
-import { Chain, TIMEOUT_US } from './chain.ts';
+import { NO_PROGRESS_TIMEOUT_US, ReplicationChain } from './chain.ts';
 import { ChunkServer } from './chunk-server.ts';
-import { Fetch } from './fetch.ts';
+import { StateDownload } from './fetch.ts';
 import {
   keyOf,
   type Offer,
@@ -27,22 +27,22 @@ const TICK_US = 1_000_000;
 const FETCHES_MAX = 16 * STATE_LIMITS.states;
 const ID_HALF_RANGE = 2 ** 24;
 
-export class BulkState {
+export class BulkStateDistributor {
   readonly #self: string;
   readonly #context: StateContext;
   /** The states that this host is sending to other hosts, by name. */
-  readonly #chains = new Map<string, Chain>();
+  readonly #outgoingChains = new Map<string, ReplicationChain>();
   /** The states that this host is receiving, keyed by origin and name. */
-  readonly #fetches = new Map<string, Fetch>();
-  readonly #supply: ChunkServer;
+  readonly #fetches = new Map<string, StateDownload>();
+  readonly #chunkServer: ChunkServer;
   #isTickScheduled = false;
 
   constructor(self: string, random: RandomStream) {
     const drawId = (): number =>
       random.below(ID_HALF_RANGE) * ID_HALF_RANGE + random.below(ID_HALF_RANGE);
     this.#self = self;
-    this.#context = { nowUs: 0, effects: [], linked: new Set(), randomId: drawId };
-    this.#supply = new ChunkServer(this.#context);
+    this.#context = { nowUs: 0, effects: [], linkedPeers: new Set(), randomId: drawId };
+    this.#chunkServer = new ChunkServer(this.#context);
   }
 
   step(input: StateInput & { readonly nowUs: number }): readonly StateEffect[] {
@@ -55,19 +55,19 @@ export class BulkState {
   #handleInput(input: StateInput): void {
     switch (input.type) {
       case 'publish': {
-        const chain = new Chain(this.#context, input.manifest, input.to);
-        this.#chains.set(input.manifest.name, chain);
+        const chain = new ReplicationChain(this.#context, input.manifest, input.to);
+        this.#outgoingChains.set(input.manifest.name, chain);
         return chain.offer();
       }
       case 'withdraw':
-        return void this.#chains.delete(input.name);
+        return void this.#outgoingChains.delete(input.name);
       case 'heard':
         return this.#onMessage(input.from, input.message);
       case 'linkUp':
-        this.#context.linked.add(input.peer);
+        this.#context.linkedPeers.add(input.peer);
         return this.#offer();
       case 'linkDown':
-        this.#context.linked.delete(input.peer);
+        this.#context.linkedPeers.delete(input.peer);
         for (const fetch of this.#fetches.values())
           fetch.abandon(({ peer }) => peer === input.peer);
         return this.#offer();
@@ -82,12 +82,12 @@ export class BulkState {
           .get(keyOf(input.transfer.state))
           ?.onReceiveEvent(input.transfer, input.event);
       case 'served':
-        return this.#supply.onChunkServed(input.transfer);
+        return this.#chunkServer.onChunkServed(input.transfer);
     }
   }
 
   /** The download in progress for this manifest, or null if a newer version has replaced it. */
-  #fetchOf(manifest: StateManifest): Fetch | null {
+  #fetchOf(manifest: StateManifest): StateDownload | null {
     const fetch = this.#fetches.get(keyOf(manifest));
     return fetch?.manifest === manifest ? fetch : null;
   }
@@ -97,9 +97,9 @@ export class BulkState {
       case 'offer':
         return this.#onOffer(from, message);
       case 'report':
-        return this.#chains.get(message.name)?.receiveReport(from, message);
+        return this.#outgoingChains.get(message.name)?.receiveReport(from, message);
       case 'want':
-        return this.#supply.onRequest(from, message);
+        return this.#chunkServer.onRequest(from, message);
       case 'sent':
         for (const fetch of this.#fetches.values()) fetch.onChunkSent(from, message.transferId);
     }
@@ -109,16 +109,16 @@ export class BulkState {
     const key = keyOf({ origin, name: offer.name });
     let fetch = this.#fetches.get(key);
     if (fetch === undefined && this.#fetches.size >= FETCHES_MAX) return;
-    if (fetch?.run !== offer.run) {
+    if (fetch?.publicationId !== offer.run) {
       fetch?.abandon();
-      fetch = new Fetch(this.#context, origin, offer);
+      fetch = new StateDownload(this.#context, origin, offer);
       this.#fetches.set(key, fetch);
     }
     fetch.onOffer(offer.supplier);
   }
 
   #offer(): void {
-    for (const chain of this.#chains.values()) chain.offer();
+    for (const chain of this.#outgoingChains.values()) chain.offer();
   }
 
   #onTick(): void {
@@ -126,7 +126,7 @@ export class BulkState {
     this.#offer();
     for (const [key, fetch] of this.#fetches) {
       fetch.onTick();
-      if (this.#context.nowUs - fetch.lastOfferUs < TIMEOUT_US) continue;
+      if (this.#context.nowUs - fetch.lastOfferUs < NO_PROGRESS_TIMEOUT_US) continue;
       fetch.abandon();
       this.#fetches.delete(key);
     }
@@ -135,18 +135,20 @@ export class BulkState {
   #advance(): void {
     const { effects, nowUs } = this.#context;
     for (const fetch of this.#fetches.values()) fetch.advance();
-    this.#supply.advance((want) => {
+    this.#chunkServer.advance((want) => {
       const holder =
-        want.origin === this.#self ? this.#chains.get(want.name) : this.#fetches.get(keyOf(want));
+        want.origin === this.#self
+          ? this.#outgoingChains.get(want.name)
+          : this.#fetches.get(keyOf(want));
       return holder?.verifiedChunks.get(want.hash);
     });
-    for (const [name, chain] of this.#chains) {
+    for (const [name, chain] of this.#outgoingChains) {
       const outcome = chain.outcome();
       if (outcome === null) continue;
-      this.#chains.delete(name);
+      this.#outgoingChains.delete(name);
       effects.push({ type: 'published', name, outcome });
     }
-    const isIdle = this.#chains.size + this.#fetches.size === 0 && this.#supply.isIdle;
+    const isIdle = this.#outgoingChains.size + this.#fetches.size === 0 && this.#chunkServer.isIdle;
     if (this.#isTickScheduled || isIdle) return;
     this.#isTickScheduled = true;
     effects.push({ type: 'setTimer', atUs: nowUs + TICK_US });

@@ -23,20 +23,20 @@ const RECEIVER_SILENCE_US = 3_000_000;
  * How long a transfer may make no progress before it is given up. An agent can restart in this
  * time.
  */
-export const TIMEOUT_US = 30_000_000;
+export const NO_PROGRESS_TIMEOUT_US = 30_000_000;
 
-export class Chain {
+export class ReplicationChain {
   readonly verifiedChunks: ReadonlyMap<string, StateChunk>;
   readonly #context: StateContext;
   readonly #manifest: StateManifest;
-  readonly #run: number;
+  readonly #publicationId: number;
   readonly #receivers = new Map<string, Receiver>();
 
   constructor(context: StateContext, manifest: StateManifest, to: readonly string[]) {
     this.verifiedChunks = indexByHash(manifest.chunks);
     this.#context = context;
     this.#manifest = manifest;
-    this.#run = context.randomId();
+    this.#publicationId = context.randomId();
     const { nowUs } = context;
     const totalBytes = storedBytesOf(this.verifiedChunks.values());
     for (const host of to) {
@@ -56,23 +56,24 @@ export class Chain {
    * finished are told too, so that they keep serving the hosts after them in the chain.
    */
   offer(): void {
-    const { nowUs, effects, linked } = this.#context;
+    const { nowUs, effects, linkedPeers } = this.#context;
     const { origin, name, chunks } = this.#manifest;
     let supplier = origin;
     for (const [host, receiver] of this.#receivers) {
-      if (!receiver.isDone && nowUs - receiver.lastProgressUs >= TIMEOUT_US)
+      if (!receiver.isDone && nowUs - receiver.lastProgressUs >= NO_PROGRESS_TIMEOUT_US)
         receiver.error ??= noProgressError();
       if (receiver.error !== null) continue;
-      const message = { type: 'offer', name, run: this.#run, chunks, supplier } as const;
+      const message = { type: 'offer', name, run: this.#publicationId, chunks, supplier } as const;
       effects.push({ type: 'needLink', peer: host }, { type: 'send', to: host, message });
-      if (linked.has(host) && nowUs - receiver.lastContactUs < RECEIVER_SILENCE_US) supplier = host;
+      if (linkedPeers.has(host) && nowUs - receiver.lastContactUs < RECEIVER_SILENCE_US)
+        supplier = host;
     }
   }
 
   receiveReport(host: string, { name, run, heldBytes, fetchedBytes, isDone, error }: Report): void {
     const { nowUs, effects } = this.#context;
     const receiver = this.#receivers.get(host);
-    if (receiver === undefined || run !== this.#run) return;
+    if (receiver === undefined || run !== this.#publicationId) return;
     receiver.lastContactUs = nowUs;
     if (receiver.isDone || receiver.error !== null) return;
     receiver.isDone = isDone;
@@ -106,7 +107,7 @@ export class Chain {
 }
 
 function noProgressError(): DwcpError {
-  return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${TIMEOUT_US / 1e6} s`, {
+  return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${NO_PROGRESS_TIMEOUT_US / 1e6} s`, {
     hint: 'Sending data that a program published to other hosts has stalled. Check the links with "dwcp status", then publish it again.',
   });
 }

@@ -7,7 +7,7 @@ import type { ChunkRequest, StateContext } from './types.ts';
 
 interface QueuedRequest {
   readonly peer: string;
-  readonly want: ChunkRequest;
+  readonly chunkRequest: ChunkRequest;
   requestedUs: number;
   /** The transfer that sends the requested chunk. Null until this host has that chunk itself. */
   transfer: ChunkTransfer | null;
@@ -38,11 +38,11 @@ export class ChunkServer {
   onRequest(peer: string, want: ChunkRequest): void {
     const id = `${peer} ${want.transferId}`;
     const { nowUs: requestedUs } = this.#context;
-    const known = this.#requests.get(id);
+    const queuedRequest = this.#requests.get(id);
     if (this.#completedRequests.has(id)) this.#reportChunkSent(peer, want.transferId);
-    else if (known !== undefined) known.requestedUs = requestedUs;
+    else if (queuedRequest !== undefined) queuedRequest.requestedUs = requestedUs;
     else if (this.#requests.size < REQUESTS_MAX)
-      this.#requests.set(id, { peer, want, requestedUs, transfer: null });
+      this.#requests.set(id, { peer, chunkRequest: want, requestedUs, transfer: null });
   }
 
   /**
@@ -58,15 +58,20 @@ export class ChunkServer {
    * Runs after each input. Starts sending chunks that are now available, and drops expired
    * requests.
    */
-  advance(find: (want: ChunkRequest) => StateChunk | undefined): void {
-    const { nowUs, linked, effects } = this.#context;
+  advance(findChunk: (want: ChunkRequest) => StateChunk | undefined): void {
+    const { nowUs, linkedPeers, effects } = this.#context;
     for (const [id, request] of this.#requests) {
-      const { peer, want, requestedUs } = request;
-      const chunk = find(want);
-      if (!linked.has(peer) || nowUs - requestedUs >= REQUEST_TTL_US) {
+      const { peer, chunkRequest, requestedUs } = request;
+      const chunk = findChunk(chunkRequest);
+      if (!linkedPeers.has(peer) || nowUs - requestedUs >= REQUEST_TTL_US) {
         this.#end(id);
       } else if (request.transfer === null && chunk !== undefined) {
-        request.transfer = { state: want, chunk, peer, transferId: want.transferId };
+        request.transfer = {
+          state: chunkRequest,
+          chunk,
+          peer,
+          transferId: chunkRequest.transferId,
+        };
         effects.push({ type: 'serve', transfer: request.transfer });
       }
     }

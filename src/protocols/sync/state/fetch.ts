@@ -14,22 +14,22 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { indexByHash, type Offer, type StateContext, storedBytesOf } from './types.ts';
 
 /** The most chunks in flight. */
-const WINDOW = 8;
+const CHUNKS_IN_FLIGHT_MAX = 8;
 /**
  * If the forwarding host delivers no chunk for this long, fetch from the host that published the
  * data.
  */
-const STALLED_US = 10_000_000;
-const ORIGIN_FAILURES_MAX = 2 * WINDOW;
+const SUPPLIER_STALL_US = 10_000_000;
+const ORIGIN_FAILURES_MAX = 2 * CHUNKS_IN_FLIGHT_MAX;
 
-export class Fetch {
+export class StateDownload {
   readonly manifest: StateManifest;
-  readonly run: number;
+  readonly publicationId: number;
   /** The verified chunks. Only these are served to other hosts. */
   readonly verifiedChunks: Map<string, StateChunk> = new Map();
   lastOfferUs = 0;
   readonly #context: StateContext;
-  readonly #missing: Map<string, StateChunk>;
+  readonly #missingChunks: Map<string, StateChunk>;
   readonly #receivingTransfers = new Map<ChunkTransfer, 'opening' | 'wanted' | 'verifying'>();
   #phase: 'beginning' | 'fetching' | 'committing' | 'done' | 'failed' = 'beginning';
   #supplier: string;
@@ -45,9 +45,9 @@ export class Fetch {
 
   constructor(context: StateContext, origin: string, { name, run, chunks, supplier }: Offer) {
     this.manifest = { origin, name, chunks };
-    this.run = run;
+    this.publicationId = run;
     this.#context = context;
-    this.#missing = indexByHash(chunks);
+    this.#missingChunks = indexByHash(chunks);
     this.#supplier = supplier;
     this.#lastProgressUs = context.nowUs;
     context.effects.push({ type: 'begin', manifest: this.manifest });
@@ -68,7 +68,7 @@ export class Fetch {
 
   onTick(): void {
     if (this.#phase !== 'fetching') return;
-    if (this.#context.nowUs - this.#lastProgressUs >= STALLED_US)
+    if (this.#context.nowUs - this.#lastProgressUs >= SUPPLIER_STALL_US)
       this.#avoidSupplier(this.#supplier);
     for (const [transfer, stage] of this.#receivingTransfers)
       if (stage === 'wanted') this.#requestChunk(transfer);
@@ -106,20 +106,21 @@ export class Fetch {
   }
 
   /**
-   * Runs after each input. Requests missing chunks, up to `WINDOW` at a time, or commits the data
+   * Runs after each input. Requests missing chunks, up to `CHUNKS_IN_FLIGHT_MAX` at a time, or commits the data
    * to this host's store once all chunks have arrived.
    */
   advance(): void {
-    const { effects, linked, randomId } = this.#context;
+    const { effects, linkedPeers, randomId } = this.#context;
     if (this.#phase !== 'fetching') return;
-    if (this.#missing.size === 0) {
+    if (this.#missingChunks.size === 0) {
       this.#phase = 'committing';
       effects.push({ type: 'commit', manifest: this.manifest });
     }
-    const coming = new Set([...this.#receivingTransfers.keys()].map(({ chunk }) => chunk));
-    for (const chunk of this.#missing.values()) {
-      if (this.#receivingTransfers.size >= WINDOW || !linked.has(this.#supplier)) return;
-      if (coming.has(chunk)) continue;
+    const chunksInFlight = new Set([...this.#receivingTransfers.keys()].map(({ chunk }) => chunk));
+    for (const chunk of this.#missingChunks.values()) {
+      if (this.#receivingTransfers.size >= CHUNKS_IN_FLIGHT_MAX || !linkedPeers.has(this.#supplier))
+        return;
+      if (chunksInFlight.has(chunk)) continue;
       const transfer = {
         state: this.manifest,
         chunk,
@@ -150,9 +151,9 @@ export class Fetch {
   }
 
   #markVerified(hash: string): void {
-    const chunk = this.#missing.get(hash);
+    const chunk = this.#missingChunks.get(hash);
     if (chunk !== undefined) this.verifiedChunks.set(hash, chunk);
-    this.#missing.delete(hash);
+    this.#missingChunks.delete(hash);
     this.#lastProgressUs = this.#context.nowUs;
   }
 
@@ -185,7 +186,7 @@ export class Fetch {
     this.#context.effects.push({
       type: 'send',
       to,
-      message: { type: 'report', name, run: this.run, ...bytes, ...end },
+      message: { type: 'report', name, run: this.publicationId, ...bytes, ...end },
     });
   }
 }

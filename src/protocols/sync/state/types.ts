@@ -105,7 +105,7 @@ export type StateEffect =
 export interface StateContext {
   nowUs: number;
   readonly effects: StateEffect[];
-  readonly linked: Set<string>;
+  readonly linkedPeers: Set<string>;
   readonly randomId: () => number;
 }
 

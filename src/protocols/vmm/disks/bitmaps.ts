@@ -8,17 +8,17 @@ import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import type { BlockNode } from './block-nodes.ts';
 import { BLOCK_BYTES } from './copied-disks.ts';
 
-const PREFIX = 'dwcp-';
-const HOME_BITMAP_PREFIX = `${PREFIX}home-`;
+const DWCP_NAME_PREFIX = 'dwcp-';
+const HOME_BITMAP_PREFIX = `${DWCP_NAME_PREFIX}home-`;
 /**
  * Limits a dirty bitmap to 8 MiB of QEMU's memory. That gives one bit per 4 KiB block for disks up
  * to 256 GiB; larger disks get a coarser bitmap.
  */
-const BITS_MAX = 2 ** 26;
+const BITMAP_BITS_MAX = 2 ** 26;
 
 /** True for the name of a bitmap or an export that dwcp made. */
 export function isDwcpName(name: string): boolean {
-  return name.startsWith(PREFIX);
+  return name.startsWith(DWCP_NAME_PREFIX);
 }
 
 export function isPassBitmap(name: string): boolean {
@@ -26,7 +26,7 @@ export function isPassBitmap(name: string): boolean {
 }
 
 export function passBitmapName(pass: number): string {
-  return `${PREFIX}pass-${pass}`;
+  return `${DWCP_NAME_PREFIX}pass-${pass}`;
 }
 
 export function homeBitmapName(disk: string, epoch: number): string {
@@ -34,7 +34,7 @@ export function homeBitmapName(disk: string, epoch: number): string {
 }
 
 export function exportName(disk: string): string {
-  return `${PREFIX}${disk}`;
+  return `${DWCP_NAME_PREFIX}${disk}`;
 }
 
 /**
@@ -51,7 +51,7 @@ export function mayHaveHomeBitmap(format: string): boolean {
  * The ownership epoch since which the disk's home bitmap (all writes since the VM arrived on this
  * host) has been recording. Null if that bitmap is missing or may lack writes.
  */
-export function recordedEpochOf(node: BlockNode, disk: string): number | null {
+export function homeBitmapEpochOf(node: BlockNode, disk: string): number | null {
   for (const { name, isRecording } of node.bitmaps) {
     const epoch = Number.parseInt(name.slice(HOME_BITMAP_PREFIX.length), 10);
     if (name === homeBitmapName(disk, epoch) && isRecording) return epoch;
@@ -64,6 +64,6 @@ export function addBitmapArguments(
   { nodeName, sizeBytes }: Pick<CopiedDisk, 'nodeName' | 'sizeBytes'>,
   name: string,
 ): QmpArguments {
-  const granularity = Math.max(BLOCK_BYTES, 2 ** Math.ceil(Math.log2(sizeBytes / BITS_MAX)));
+  const granularity = Math.max(BLOCK_BYTES, 2 ** Math.ceil(Math.log2(sizeBytes / BITMAP_BITS_MAX)));
   return { node: nodeName, name, granularity };
 }

@@ -34,7 +34,7 @@ export interface NodeBitmap {
 export function parseBlockNodes(answer: unknown): readonly BlockNode[] {
   return listOf(answer).map((node) => ({
     name: textOf(node['node-name']),
-    chain: chainOf(node['image']),
+    chain: parseBackingChain(node['image']),
     bitmaps: listOf(node['dirty-bitmaps']).map(({ name, count, recording, inconsistent }) => ({
       name: textOf(name),
       dirtyBytes: numberOf(count) ?? 0,
@@ -57,7 +57,7 @@ export function parseExportIds(answer: unknown): readonly string[] {
   return listOf(answer).map(({ id }) => textOf(id));
 }
 
-function chainOf(value: unknown): readonly NodeImage[] {
+function parseBackingChain(value: unknown): readonly NodeImage[] {
   if (typeof value !== 'object' || value === null) return [];
   const image = fieldsOf(value);
   const top: NodeImage = {
@@ -70,5 +70,5 @@ function chainOf(value: unknown): readonly NodeImage[] {
     hasDataFile: textOf(fieldsOf(fieldsOf(image['format-specific'])['data'])['data-file']) !== '',
     snapshots: listOf(image['snapshots']).map(({ name }) => textOf(name)),
   };
-  return [top, ...chainOf(image['backing-image'])];
+  return [top, ...parseBackingChain(image['backing-image'])];
 }

@@ -19,7 +19,7 @@ export function isCephImage(name: string): boolean {
 
 /** Null for every other kind of image. */
 export function cephImageOf(name: string): CephImage | null {
-  if (name.startsWith('json:')) return fromJson(name.slice('json:'.length));
+  if (name.startsWith('json:')) return parseJsonCephImage(name.slice('json:'.length));
   if (!name.startsWith('rbd:')) return null;
   const parts = name.match(/(?:\\.|[^:\\])+/gs) ?? [];
   const [, path = '', ...options] = parts.map((part) => part.replace(/\\(.)/gs, '$1'));
@@ -32,7 +32,7 @@ export function cephImageOf(name: string): CephImage | null {
 }
 
 /** `path` is `POOL/IMAGE` or `POOL/NAMESPACE/IMAGE`. */
-export function cephName(
+export function formatRbdName(
   path: string,
   { user, conf, monitors }: Pick<CephImage, 'user' | 'conf' | 'monitors'>,
 ): string {
@@ -57,16 +57,16 @@ export function displayName(name: string): string {
   return ceph ? [ceph.pool, ceph.namespace, ceph.image].filter(Boolean).join('/') : name;
 }
 
-function fromJson(text: string): CephImage | null {
+function parseJsonCephImage(text: string): CephImage | null {
   let node = fieldsOf(readJson(text));
   while ('file' in node) node = fieldsOf(node['file']);
   if (node['driver'] !== 'rbd') return null;
   const field = (key: string): string => textOf(node[key]);
   // QEMU writes a list either as an array, or as keys such as `server.0.host`.
-  const flattened = Object.keys(node)
+  const flatKeyServers = Object.keys(node)
     .filter((key) => /^server\.\d+\.host$/.test(key))
     .map((key) => ({ host: node[key], port: node[key.replace(/host$/, 'port')] }));
-  const monitors = [...listOf(node['server']), ...flattened]
+  const monitors = [...listOf(node['server']), ...flatKeyServers]
     .map(({ host, port }) => monitorAddress(textOf(host), textOf(port)))
     .join();
   const access = { user: field('user'), conf: field('conf'), monitors };

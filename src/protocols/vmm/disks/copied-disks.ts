@@ -11,9 +11,9 @@ export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
 /** The largest disk that can be copied, 16 TiB. Block numbers have 32 bits on the wire. */
 export const DISK_BYTES_MAX: number = 2 ** 32 * BLOCK_BYTES;
 /** The feature in a link's hello. A host without it takes disks of up to 8 TiB. */
-export const LARGE_DISKS = 'large-disks';
-const OLDER_DISK_BYTES_MAX = 2 ** 31 * BLOCK_BYTES;
-export const BASES_MAX = 8;
+export const LARGE_DISKS_FEATURE = 'large-disks';
+const LEGACY_DISK_BYTES_MAX = 2 ** 31 * BLOCK_BYTES;
+export const BACKING_FILES_MAX = 8;
 
 /** An older destination would refuse such a disk too, but without saying why. */
 export function checkDiskSizesForPeer(
@@ -21,10 +21,10 @@ export function checkDiskSizesForPeer(
   features: readonly string[] | null,
   disks: readonly DiskDescription[],
 ): void {
-  if (features === null || features.includes(LARGE_DISKS)) return;
-  const disk = disks.find(({ sizeBytes }) => sizeBytes > OLDER_DISK_BYTES_MAX);
+  if (features === null || features.includes(LARGE_DISKS_FEATURE)) return;
+  const disk = disks.find(({ sizeBytes }) => sizeBytes > LEGACY_DISK_BYTES_MAX);
   if (disk === undefined) return;
-  const what = `disk "${disk.name}" cannot be copied: its size is above ${formatBytes(OLDER_DISK_BYTES_MAX)}, the limit of the older release on ${to}`;
+  const what = `disk "${disk.name}" cannot be copied: its size is above ${formatBytes(LEGACY_DISK_BYTES_MAX)}, the limit of the older release on ${to}`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Upgrade dwcp on ${to}. If both hosts can access this disk, pass --disk ${disk.name}=shared.`,
   });
@@ -34,7 +34,7 @@ export function isReadOnly({ likeness }: CopiedDisk): boolean {
   return likeness !== null;
 }
 
-export function pagesOf({ sizeBytes }: DiskDescription): number {
+export function blockCountOf({ sizeBytes }: DiskDescription): number {
   return Math.ceil(sizeBytes / BLOCK_BYTES);
 }
 
@@ -42,7 +42,7 @@ export function pagesOf({ sizeBytes }: DiskDescription): number {
  * The transfer id and parameters for the disk at `index`. The index after the last disk is used for
  * the signal that tells the destination to start hashing its existing images.
  */
-export function laneOf(
+export function diskLaneOf(
   { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,
   index: number,
 ): Lane {

@@ -102,8 +102,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   /**
    * The number of the dirty bitmap that is recording writes now. Each copy pass starts a new one.
    */
-  #pass = 0;
-  #wanted: WantedBlocks = { kind: 'different' };
+  #passNumber = 0;
+  #wantedBlocks: WantedBlocks = { kind: 'different' };
   #deletionPolls = 0;
 
   constructor(options: CopyOptions) {
@@ -150,10 +150,10 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
       case 'measuring':
         return this.#withNode(answer, (node) => this.#onMeasured(node));
       case 'rotatingBitmaps':
-        return this.#export({ kind: 'dirty', bitmap: passBitmapName(this.#pass - 1) });
+        return this.#export({ kind: 'dirty', bitmap: passBitmapName(this.#passNumber - 1) });
       case 'exporting':
         this.#phases.enter('reading');
-        return [{ type: 'read', exportName: id, wanted: this.#wanted }];
+        return [{ type: 'read', exportName: id, wanted: this.#wantedBlocks }];
       case 'reading':
         this.unreadBytes = 0;
         this.#deletionPolls = 0;
@@ -181,7 +181,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    * during the pass could be missed.
    */
   #addBitmap(): Effects {
-    const bitmap = addBitmapArguments(this.#options.disk, passBitmapName(this.#pass));
+    const bitmap = addBitmapArguments(this.#options.disk, passBitmapName(this.#passNumber));
     return this.#sendCommand('addingBitmap', 'block-dirty-bitmap-add', bitmap);
   }
 
@@ -194,7 +194,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     const { disk, epoch } = this.#options;
     return this.#sendCommand('mergingHomeBitmap', 'block-dirty-bitmap-merge', {
       node: disk.nodeName,
-      target: passBitmapName(this.#pass),
+      target: passBitmapName(this.#passNumber),
       bitmaps: [homeBitmapName(disk.name, epoch - 1)],
     });
   }
@@ -205,7 +205,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
 
   #onMeasured({ bitmaps }: BlockNode): Effects {
     const { name } = this.#options.disk;
-    const bitmap = bitmaps.find((each) => each.name === passBitmapName(this.#pass));
+    const bitmap = bitmaps.find((each) => each.name === passBitmapName(this.#passNumber));
     if (bitmap?.isRecording !== true) {
       const what = `another program disabled or removed the dirty bitmap of disk "${name}", which the migration needs to find the changed blocks`;
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, RETRY_HINT));
@@ -226,14 +226,14 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    */
   #rotateBitmaps(): Effects {
     const { disk } = this.#options;
-    const full = { node: disk.nodeName, name: passBitmapName(this.#pass) };
-    this.#pass += 1;
+    const finishedBitmap = { node: disk.nodeName, name: passBitmapName(this.#passNumber) };
+    this.#passNumber += 1;
     const actions = [
       {
         type: 'block-dirty-bitmap-add',
-        data: addBitmapArguments(disk, passBitmapName(this.#pass)),
+        data: addBitmapArguments(disk, passBitmapName(this.#passNumber)),
       },
-      { type: 'block-dirty-bitmap-disable', data: full },
+      { type: 'block-dirty-bitmap-disable', data: finishedBitmap },
     ];
     return this.#sendCommand('rotatingBitmaps', 'transaction', { actions });
   }
@@ -243,7 +243,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     const { name, nodeName } = this.#options.disk;
     const id = exportName(name);
     const bitmaps = wantedBlocks.kind === 'dirty' ? [wantedBlocks.bitmap] : [];
-    this.#wanted = wantedBlocks;
+    this.#wantedBlocks = wantedBlocks;
     const args = { type: 'nbd', id, 'node-name': nodeName, name: id, bitmaps };
     return this.#sendCommand('exporting', 'block-export-add', args);
   }
@@ -262,7 +262,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   }
 
   #onExportEnded(): Effects {
-    const wantedBlocks = this.#wanted;
+    const wantedBlocks = this.#wantedBlocks;
     if (wantedBlocks.kind === 'index') return this.#awaitSurvey();
     if (wantedBlocks.kind === 'different') return this.#endPass();
     const bitmap = { node: this.#options.disk.nodeName, name: wantedBlocks.bitmap };

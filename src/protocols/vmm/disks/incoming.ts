@@ -98,13 +98,13 @@ const SCHEDULE_FLUSH: IncomingEffect = { type: 'scheduleFlush', afterMs: 250 };
 
 export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
   readonly #phases = new Phases<Phase>('the destination of disks', TRANSITIONS, 'new');
-  readonly #pending = new Set<IncomingTask>();
+  readonly #pendingTasks = new Set<IncomingTask>();
   #takeover: Takeover = 'resume';
   /**
    * The VM has taken over the images or they were discarded, so this migration must no longer write
    * their records.
    */
-  #isDecided = false;
+  #areRecordsFinal = false;
   #discardOutcome: Outcome<void> = succeeded(undefined);
 
   step(input: IncomingInput | ProcessInput<never>): Effects {
@@ -128,7 +128,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
       case 'discard':
         return this.#discard();
       case 'done':
-        this.#pending.delete(input.task);
+        this.#pendingTasks.delete(input.task);
         return this.#onTaskDone(input.task, input.outcome);
       default:
         return [];
@@ -182,7 +182,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
       return [{ type: 'notArrived', outcome: failed(error) }];
     }
     this.#takeover = takeover;
-    this.#isDecided = true;
+    this.#areRecordsFinal = true;
     return this.#enter('settling', this.#run('settleRecords'));
   }
 
@@ -227,21 +227,24 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     if (task === 'discardMemory')
       this.#discardOutcome = outcome.ok ? succeeded(undefined) : outcome;
     if (this.#isAnyPending('closeImages', 'discardMemory')) return [];
-    const keeps = !this.#isDecided && this.#discardOutcome.ok;
-    this.#isDecided = true;
+    const shouldKeepForRetry = !this.#areRecordsFinal && this.#discardOutcome.ok;
+    this.#areRecordsFinal = true;
     const answer: IncomingEffect = { type: 'discarded', outcome: this.#discardOutcome };
-    return this.#enter('discarded', keeps ? [{ type: 'keepForRetry' }, answer] : [answer]);
+    return this.#enter(
+      'discarded',
+      shouldKeepForRetry ? [{ type: 'keepForRetry' }, answer] : [answer],
+    );
   }
 
   /** A task that is still pending is not started again. */
   #run(...tasks: readonly IncomingTask[]): Effects {
-    const fresh = tasks.filter((task) => !this.#pending.has(task));
-    for (const task of fresh) this.#pending.add(task);
-    return fresh.map((task) => ({ type: 'run', task }));
+    const newTasks = tasks.filter((task) => !this.#pendingTasks.has(task));
+    for (const task of newTasks) this.#pendingTasks.add(task);
+    return newTasks.map((task) => ({ type: 'run', task }));
   }
 
   #isAnyPending(...tasks: readonly IncomingTask[]): boolean {
-    return tasks.some((task) => this.#pending.has(task));
+    return tasks.some((task) => this.#pendingTasks.has(task));
   }
 
   #enter(phase: Phase, effects: Effects): Effects {

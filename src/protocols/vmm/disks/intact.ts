@@ -2,11 +2,14 @@
  * Notices a target that was removed, replaced or cut short while a disk was copied into it. Writes
  * to the open file still succeed, so nothing else would fail before the commit.
  */
-import type { ImageFacts, Target } from '../../../ports/vmm/disk-images.ts';
+import type { ImageFileQueries, TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
 
 /** Call it once the target is open. The returned function throws unless it is still that image. */
-export function watchTarget({ disk, file }: Target, files: ImageFacts): () => void {
+export function createTargetIntactCheck(
+  { disk, file }: TargetImage,
+  files: ImageFileQueries,
+): () => void {
   const sizeNow = (): number => (files.isDevice(file) ? 0 : (files.inspect(file)?.fileBytes ?? 0));
   const [identity, sizeBytes] = [files.identityOf(file), sizeNow()];
   return () => {

@@ -9,7 +9,7 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { migrationStatus } from '../source/requests.ts';
-import { isMigrationOver, migrationInfo } from '../status.ts';
+import { isMigrationOver, parseMigrationInfo } from '../status.ts';
 import { type CopyTask, migrationEndedError } from './copy.ts';
 
 type Phase =
@@ -92,15 +92,15 @@ type Effects = readonly (OutgoingEffect | ProcessEffect<OutgoingTag>)[];
  * How often to ask whether QEMU is ready for the switchover. QEMU normally says so with an event
  * first; polling covers an event that was lost with the QMP connection.
  */
-const POLL_MS = 100;
-const POLL = execute<OutgoingTag>('poll', 'query-migrate');
+const SWITCHOVER_POLL_MS = 100;
+const QUERY_MIGRATE_EFFECT = execute<OutgoingTag>('poll', 'query-migrate');
 
 export class OutgoingDisks implements Machine<Input, Effects[number]> {
   /** The first pass over the disks is acknowledged, so QEMU's own migration may begin. */
   isFirstPassAcknowledged = false;
   readonly #phases = new Phases<Phase>('the source of disks', TRANSITIONS, 'opened');
-  readonly #isSurveyed: boolean;
-  readonly #holdsDevices: boolean;
+  readonly #destinationHashesImage: boolean;
+  readonly #controlsSwitchover: boolean;
   /** The type of effect that will answer the caller's pending request; null if none is pending. */
   #pendingAnswer: 'report' | 'fenced' | null = null;
   #memoryReport: RoundReport | null = null;
@@ -109,12 +109,12 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
 
   /**
    * `isSurveyed` is true if the destination will hash an existing image so that equal blocks can be
-   * skipped. It then waits for a start signal (the cue) from this host. `holdsDevices` is false if
+   * skipped. It then waits for a start signal (the cue) from this host. `controlsSwitchover` is false if
    * QEMU's switchover is not dwcp's to continue.
    */
-  constructor(isSurveyed: boolean, holdsDevices = true) {
-    this.#holdsDevices = holdsDevices;
-    this.#isSurveyed = isSurveyed;
+  constructor(isSurveyed: boolean, controlsSwitchover = true) {
+    this.#controlsSwitchover = controlsSwitchover;
+    this.#destinationHashesImage = isSurveyed;
   }
 
   step(input: Input): Effects {
@@ -125,7 +125,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       case 'round':
         this.#pendingAnswer = 'report';
         if (this.isFirstPassAcknowledged) return this.#round();
-        if (!this.#isSurveyed) return this.#startDiskTask('copyingWhole', 'firstPass');
+        if (!this.#destinationHashesImage) return this.#startDiskTask('copyingWhole', 'firstPass');
         return this.#enter('cueing', { type: 'sendCue', tag: 'work' });
       case 'stopAndCopy':
         this.#pendingAnswer = 'report';
@@ -139,7 +139,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       case 'close':
         return this.#fail(migrationEndedError());
       case 'timer':
-        return this.#phases.is('awaitingSwitchover') ? [POLL] : [];
+        return this.#phases.is('awaitingSwitchover') ? [QUERY_MIGRATE_EFFECT] : [];
       case 'event':
         return this.#onMigrationStatus(migrationStatus(input.event));
       case 'answer':
@@ -168,8 +168,8 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#report('betweenRounds');
       case 'pausing':
         this.#memoryReport = answer as RoundReport;
-        if (!this.#holdsDevices) return this.#startDiskTask('lastPass', 'lastPass');
-        return this.#enter('awaitingSwitchover', POLL);
+        if (!this.#controlsSwitchover) return this.#startDiskTask('lastPass', 'lastPass');
+        return this.#enter('awaitingSwitchover', QUERY_MIGRATE_EFFECT);
       case 'awaitingSwitchover':
         return this.#onPollReply(answer);
       case 'lastPass':
@@ -205,12 +205,12 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
       return this.#startDiskTask('lastPass', 'lastPass');
     }
-    return status !== null && this.#phases.is('awaitingSwitchover') ? [POLL] : [];
+    return status !== null && this.#phases.is('awaitingSwitchover') ? [QUERY_MIGRATE_EFFECT] : [];
   }
 
   /** Lets QEMU send the device state. Devices read memory while they load, so the pages go first. */
   #continue(): Effects {
-    if (!this.#holdsDevices) return this.#startDiskTask('landing', 'land');
+    if (!this.#controlsSwitchover) return this.#startDiskTask('landing', 'land');
     if (this.#memoryReport === null) return this.#enter('awaitingMemory');
     const args = { state: 'pre-switchover' };
     return this.#enter('continuing', execute<OutgoingTag>('work', 'migrate-continue', args));
@@ -222,9 +222,10 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
    * resume the VM.
    */
   #onPollReply(answer: unknown): Effects {
-    const info = migrationInfo(answer);
+    const info = parseMigrationInfo(answer);
     if (info.status === 'pre-switchover') return this.#startDiskTask('lastPass', 'lastPass');
-    if (!isMigrationOver(info)) return [{ type: 'setTimer', tag: 'poll', afterMs: POLL_MS }];
+    if (!isMigrationOver(info))
+      return [{ type: 'setTimer', tag: 'poll', afterMs: SWITCHOVER_POLL_MS }];
     const what = `QEMU's migration ended (${info.status}) before the last disk block was sent`;
     return this.#fail(
       new DwcpError('ERR_DWCP_GUEST_FAILED', what, {

@@ -11,7 +11,7 @@ const HEADER_OFFSETS = {
 } as const;
 const VERSION_2_HEADER_BYTES = 72;
 const FEATURE_DATA_FILE = 4;
-const EXTENSION = { end: 0, backingFormat: 0xe2792aca } as const;
+const HEADER_EXTENSION_TYPES = { end: 0, backingFormat: 0xe2792aca } as const;
 
 export interface Qcow2Links {
   readonly backingFile: string | null;
@@ -24,7 +24,7 @@ export interface Qcow2Links {
 export function readQcow2Links(head: Uint8Array): Qcow2Links | null {
   const view = new DataView(head.buffer, head.byteOffset, head.length);
   if (head.length < 4 || view.getUint32(0) !== MAGIC) return null;
-  const unchecked = (problem: string): Qcow2Links => ({
+  const uncheckableResult = (problem: string): Qcow2Links => ({
     backingFile: null,
     isBackingRaw: false,
     problem,
@@ -36,27 +36,31 @@ export function readQcow2Links(head: Uint8Array): Qcow2Links | null {
     );
   };
   try {
-    const isOld = view.getUint32(HEADER_OFFSETS.version) < 3;
-    if (!isOld && view.getUint32(HEADER_OFFSETS.features) & FEATURE_DATA_FILE)
-      return unchecked('an external data file');
-    const nameAt = Number(view.getBigUint64(HEADER_OFFSETS.backingOffset));
+    const isVersion2 = view.getUint32(HEADER_OFFSETS.version) < 3;
+    if (!isVersion2 && view.getUint32(HEADER_OFFSETS.features) & FEATURE_DATA_FILE)
+      return uncheckableResult('an external data file');
+    const backingNameOffset = Number(view.getBigUint64(HEADER_OFFSETS.backingOffset));
     const backingFile =
-      nameAt === 0 ? '' : textAt(nameAt, view.getUint32(HEADER_OFFSETS.backingLength));
+      backingNameOffset === 0
+        ? ''
+        : textAt(backingNameOffset, view.getUint32(HEADER_OFFSETS.backingLength));
     if (backingFile === '') return { backingFile: null, isBackingRaw: false, problem: null };
     // A name such as `json:{...}` or `nbd://...` is no path.
-    if (/^[^/]*:|\0/.test(backingFile)) return unchecked('a backing store that is not a file');
+    if (/^[^/]*:|\0/.test(backingFile))
+      return uncheckableResult('a backing store that is not a file');
     const formats: string[] = [];
-    let at = isOld ? VERSION_2_HEADER_BYTES : view.getUint32(HEADER_OFFSETS.headerLength);
-    while (at < nameAt && view.getUint32(at) !== EXTENSION.end) {
+    let at = isVersion2 ? VERSION_2_HEADER_BYTES : view.getUint32(HEADER_OFFSETS.headerLength);
+    while (at < backingNameOffset && view.getUint32(at) !== HEADER_EXTENSION_TYPES.end) {
       const length = view.getUint32(at + 4);
-      if (view.getUint32(at) === EXTENSION.backingFormat) formats.push(textAt(at + 8, length));
+      if (view.getUint32(at) === HEADER_EXTENSION_TYPES.backingFormat)
+        formats.push(textAt(at + 8, length));
       at += 8 + Math.ceil(length / 8) * 8;
     }
     const format = formats.join();
     if (format !== 'raw' && format !== 'qcow2')
-      return unchecked('a backing file that is not declared as raw or qcow2');
+      return uncheckableResult('a backing file that is not declared as raw or qcow2');
     return { backingFile, isBackingRaw: format === 'raw', problem: null };
   } catch {
-    return unchecked('a damaged header');
+    return uncheckableResult('a damaged header');
   }
 }

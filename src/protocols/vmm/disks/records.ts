@@ -9,11 +9,11 @@
  * - `markImagesOutdated` marks it as `left` when the VM migrates away.
  */
 import type {
-  ImageFacts,
+  ImageFileQueries,
   ImageRecord,
   ImageView,
   RecordedImages,
-  Target,
+  TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -39,34 +39,38 @@ type Changes = readonly ImageChange[];
  * incomplete before the first block is written, because from then on it is inconsistent.
  */
 export function reserveImage(
-  target: Target,
+  target: TargetImage,
   migration: MigrationIdentity,
-  files: ImageFacts,
+  files: ImageFileQueries,
 ): Changes {
   const { disk, file, holds } = target;
   if (holds === 'medium') return [];
   if (holds !== 'zeros' || files.isDevice(file)) return [arrivingRecord(target, migration, 0)];
-  const emptied: Changes = [
+  const emptyImageChanges: Changes = [
     { type: 'createDirectory', vm: migration.vm },
     { type: 'createFile', file },
     arrivingRecord(target, migration, 0),
     { type: 'resizeFile', file, sizeBytes: 0 },
   ];
-  if (disk.format !== 'raw') return emptied;
-  return [...emptied, { type: 'resizeFile', file, sizeBytes: disk.sizeBytes }];
+  if (disk.format !== 'raw') return emptyImageChanges;
+  return [...emptyImageChanges, { type: 'resizeFile', file, sizeBytes: disk.sizeBytes }];
 }
 
 /**
  * Releases the image reserved for a migration that failed before any block arrived: restores its
  * previous record, or deletes it if it was new.
  */
-export function releaseImage({ file, holds, record }: Target, files: ImageFacts): Changes {
+export function releaseImage(
+  { file, holds, record }: TargetImage,
+  files: ImageFileQueries,
+): Changes {
   if (holds === 'medium') return [];
-  const forgotten: ImageChange = { type: 'removeRecord', file };
-  if (holds !== 'zeros') return [record === null ? forgotten : { type: 'writeRecord', record }];
+  const removeRecordChange: ImageChange = { type: 'removeRecord', file };
+  if (holds !== 'zeros')
+    return [record === null ? removeRecordChange : { type: 'writeRecord', record }];
   // Delete a newly created file and its record. A block device keeps its record as incomplete,
   // because a new image header may already have been written to it.
-  return files.isDevice(file) ? [] : [forgotten, { type: 'removeFile', file }];
+  return files.isDevice(file) ? [] : [removeRecordChange, { type: 'removeFile', file }];
 }
 
 /**
@@ -74,20 +78,20 @@ export function releaseImage({ file, holds, record }: Target, files: ImageFacts)
  * one may be deleted for its space later.
  */
 export function keepForRetry(
-  target: Target,
+  target: TargetImage,
   migration: MigrationIdentity,
-  files: ImageFacts,
+  files: ImageFileQueries,
   isPartial = false,
 ): Changes {
   if (target.holds === 'medium') return [];
   const { type, record } = arrivingRecord(target, migration, files.writtenMs(target.file));
   // An overwritten image of the operator's, or of an earlier stay, is not dwcp's to delete.
-  const isAbandoned = isPartial && isOnlyPartial(target);
+  const isAbandoned = isPartial && wasNeverComplete(target);
   return [{ type, record: { ...record, ...(isAbandoned && { isAbandoned }) } }];
 }
 
 /** Whether the image never held more than a part of a copy. */
-export function isOnlyPartial({ holds, record }: Target): boolean {
+export function wasNeverComplete({ holds, record }: TargetImage): boolean {
   return holds === 'zeros' || (record?.state === 'arriving' && record.isAbandoned === true);
 }
 
@@ -103,15 +107,15 @@ export function dropImage(file: string): Changes {
 /** Marks the images that the VM runs with as current. Its other images on this host stay stale. */
 export function markImagesCurrent(
   vm: string,
-  used: readonly string[],
+  filesInUse: readonly string[],
   { records, files }: ImageView,
 ): readonly RecordWrite[] {
-  const unsettled = records.recordsOfFiles(used, vm).filter(({ state }) => state !== 'here');
+  const unsettled = records.recordsOfFiles(filesInUse, vm).filter(({ state }) => state !== 'here');
   return unsettled.map((record) => {
     // For a read-only image, store the modification time now, so that a later migration can tell
     // whether the file was changed. Writable images get that time when the VM migrates away.
-    const isTimed = record.isReadOnly === true && files.identityOf(record.file) !== null;
-    const writtenMs = isTimed ? files.writtenMs(record.file) : record.writtenMs;
+    const shouldStoreMtime = record.isReadOnly === true && files.identityOf(record.file) !== null;
+    const writtenMs = shouldStoreMtime ? files.writtenMs(record.file) : record.writtenMs;
     return { type: 'writeRecord', record: { ...record, state: 'here', writtenMs } };
   });
 }
@@ -123,7 +127,7 @@ export function markImagesCurrent(
 export function markImagesOutdated(
   disks: readonly CopiedDisk[],
   migration: MigrationIdentity,
-  files: ImageFacts,
+  files: ImageFileQueries,
 ): readonly RecordWrite[] {
   return disks
     .filter((disk) => !isReadOnly(disk))
@@ -139,10 +143,10 @@ export function markImagesOutdated(
  */
 export function checkImagesCurrent(
   records: RecordedImages,
-  used: readonly string[],
+  filesInUse: readonly string[],
   states: readonly ImageRecord['state'][] = ['left', 'arriving'],
 ): void {
-  const stale = records.recordsOfFiles(used).find(({ state }) => states.includes(state));
+  const stale = records.recordsOfFiles(filesInUse).find(({ state }) => states.includes(state));
   if (stale === undefined) return;
   const { file, vm, disk, state, epoch, path } = stale;
   const what =
@@ -155,7 +159,7 @@ export function checkImagesCurrent(
 }
 
 function arrivingRecord(
-  { disk, file, label }: Target,
+  { disk, file, label }: TargetImage,
   migration: MigrationIdentity,
   writtenMs: number,
 ): RecordWrite {

@@ -3,22 +3,22 @@
  * cannot be copied names that disk.
  */
 import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
-import type { ImageFacts, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
-import type { CopiedDisk, Layer, SharedDisk } from '../../../ports/vmm/disk-parameters.ts';
+import type { ImageFileQueries, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
+import type { CopiedDisk, ImageLayer, SharedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { DISKS_MAX } from '../../migration/page-space.ts';
-import { recordedEpochOf } from './bitmaps.ts';
+import { homeBitmapEpochOf } from './bitmaps.ts';
 import { type BlockNode, type NodeImage, nodeRemovedError } from './block-nodes.ts';
-import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './copied-disks.ts';
-import { formatNodes } from './image-names.ts';
+import { BACKING_FILES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './copied-disks.ts';
+import { formatDriverNodesOf } from './image-names.ts';
 
 export interface Medium
   extends Pick<CopiedDisk, 'file' | 'format' | 'sizeBytes' | 'nodeName' | 'layers'> {
   readonly isReadOnly: boolean;
   readonly backingFiles: readonly string[];
   /** Why the image cannot be copied, although its file could be. */
-  readonly obstacle?: string;
+  readonly copyObstacle?: string;
 }
 
 export interface SourceMedia {
@@ -26,8 +26,8 @@ export interface SourceMedia {
   readonly media: ReadonlyMap<string, Medium>;
   readonly nodes: readonly BlockNode[];
   /** The files that were declared shared for the VM. */
-  readonly declared: ReadonlySet<string>;
-  readonly files: ImageFacts;
+  readonly declaredSharedFiles: ReadonlySet<string>;
+  readonly files: ImageFileQueries;
 }
 
 export interface SelectedDisk extends Pick<CopiedDisk, 'name' | 'target' | 'mayOverwrite'> {
@@ -41,7 +41,7 @@ export interface Selection {
 }
 
 export function selectDisks(
-  { media, nodes, declared, files }: SourceMedia,
+  { media, nodes, declaredSharedFiles, files }: SourceMedia,
   options: MigrationRequestOptions,
 ): Selection {
   const { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false } = options;
@@ -53,9 +53,12 @@ export function selectDisks(
     const { file } = medium;
     // A medium that was removed or replaced is no longer on shared storage.
     const isAtOriginalPath = readPathOf(medium) === file;
-    const isProven = isAtOriginalPath && options.provenShared?.includes(file);
-    const choice = choices.get(name) ?? (isProven ? 'shared' : null);
-    if (choice === null && (policy === 'shared' || (isAtOriginalPath && declared.has(file))))
+    const isProvenShared = isAtOriginalPath && options.provenShared?.includes(file);
+    const choice = choices.get(name) ?? (isProvenShared ? 'shared' : null);
+    if (
+      choice === null &&
+      (policy === 'shared' || (isAtOriginalPath && declaredSharedFiles.has(file)))
+    )
       continue;
     const mayBeShared = choice === null && policy === 'auto' && isAtOriginalPath;
     const inode = mayBeShared ? networkInodeOf(file, files) : null;
@@ -63,7 +66,7 @@ export function selectDisks(
       shared.push({ file, inode });
       continue;
     }
-    if (declared.has(file) && !medium.isReadOnly) throw declaredSharedError(name, file);
+    if (declaredSharedFiles.has(file) && !medium.isReadOnly) throw declaredSharedError(name, file);
     const node = nodes.find((each) => each.name === medium.nodeName);
     if (node === undefined) throw nodeRemovedError(medium.nodeName);
     const obstacle =
@@ -82,20 +85,20 @@ export function selectDisks(
  * The files to fingerprint because the destination may already have them: a read-only image itself,
  * and the disk's backing files.
  */
-export function filesToSample(selected: SelectedDisk): readonly string[] {
+export function filesToFingerprint(selected: SelectedDisk): readonly string[] {
   const { medium } = selected;
   const bases = backingLayersOf(selected).map(({ readPath }) => readPath);
   return medium.isReadOnly ? [readPathOf(medium), ...bases] : bases;
 }
 
-export function describeDisk(
+export function toCopiedDisk(
   selected: SelectedDisk,
   fingerprints: ImageFingerprints,
-  files: ImageFacts,
+  files: ImageFileQueries,
 ): CopiedDisk {
   const { medium, node, ...options } = selected;
   const { file, format, sizeBytes, nodeName, layers } = medium;
-  const usedOf = (images: readonly NodeImage[]): number => {
+  const usedBytesOfImages = (images: readonly NodeImage[]): number => {
     // A block device does not report how much of it is used, so count its full size.
     const each = images.map(
       (image) => image[files.isDevice(image.file) ? 'sizeBytes' : 'usedBytes'],
@@ -115,11 +118,11 @@ export function describeDisk(
       const fingerprint = fingerprints.get(readPath);
       return fingerprint === undefined ? [] : [{ ...base, likeness: fingerprint }];
     }),
-    usedBytes: usedOf(node.chain),
-    topBytes: usedOf(node.chain.slice(0, 1)),
+    usedBytes: usedBytesOfImages(node.chain),
+    topBytes: usedBytesOfImages(node.chain.slice(0, 1)),
     clusterBytes: format === 'qcow2' ? (node.chain[0]?.clusterBytes ?? null) : null,
     likeness: medium.isReadOnly ? (fingerprints.get(readPathOf(medium)) ?? '') : null,
-    recordedEpoch: recordedEpochOf(node, selected.name),
+    recordedEpoch: homeBitmapEpochOf(node, selected.name),
     ...(layers !== undefined && { layers }),
   };
 }
@@ -137,7 +140,9 @@ export function describeCopyLoss({ chain }: BlockNode): string | null {
 }
 
 function isEncrypted(image: NodeImage): boolean {
-  return image.isEncrypted || formatNodes(image.file).some(({ driver }) => driver === 'luks');
+  return (
+    image.isEncrypted || formatDriverNodesOf(image.file).some(({ driver }) => driver === 'luks')
+  );
 }
 
 export function cannotCopyError(name: string, why: string): DwcpError {
@@ -150,7 +155,7 @@ export function cannotCopyError(name: string, why: string): DwcpError {
  * The inode of a file on network storage. The source only suggests that it is shared; the
  * destination verifies that by the inode.
  */
-function networkInodeOf(file: string, files: ImageFacts): string | null {
+function networkInodeOf(file: string, files: ImageFileQueries): string | null {
   const inode = files.inodeOf(file);
   return inode !== null && files.isOnNetworkStorage(file) ? inode : null;
 }
@@ -163,12 +168,12 @@ function readPathOf({ file, layers }: Medium): string {
 function backingLayersOf({
   medium,
   node,
-}: SelectedDisk): readonly (Layer & { readPath: string })[] {
+}: SelectedDisk): readonly (ImageLayer & { readPath: string })[] {
   const { backingFiles, layers = [] } = medium;
   // A chain with filters has fewer layers than names.
   const paths = layers.length === backingFiles.length + 1 ? layers.slice(1) : [];
   return backingFiles
-    .slice(0, BASES_MAX)
+    .slice(0, BACKING_FILES_MAX)
     .map((file, at) => {
       return { file, format: node.chain[at + 1]?.format ?? '', readPath: paths[at]?.file ?? file };
     })
@@ -179,8 +184,8 @@ function isCopiedFormat(format: string): boolean {
   return COPIED_FORMATS.some((each) => each === format);
 }
 
-function copyObstacle(medium: Medium, node: BlockNode, files: ImageFacts): string | null {
-  const { format, file, sizeBytes, obstacle = null } = medium;
+function copyObstacle(medium: Medium, node: BlockNode, files: ImageFileQueries): string | null {
+  const { format, file, sizeBytes, copyObstacle: obstacle = null } = medium;
   const loss = describeCopyLoss(node) ?? obstacle;
   if (loss !== null) return loss;
   if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
@@ -193,12 +198,16 @@ function copyObstacle(medium: Medium, node: BlockNode, files: ImageFacts): strin
 function conflictWithCopiedDisks(
   copied: readonly SelectedDisk[],
   medium: Medium,
-  files: ImageFacts,
+  files: ImageFileQueries,
 ): string | null {
   if (copied.length === DISKS_MAX) return `a migration copies at most ${DISKS_MAX} disks`;
   const identity = files.identityOf(readPathOf(medium));
-  const same = copied.find((other) => files.identityOf(readPathOf(other.medium)) === identity);
-  return same === undefined ? null : `disk "${same.name}" has the same file`;
+  const diskWithSameFile = copied.find(
+    (other) => files.identityOf(readPathOf(other.medium)) === identity,
+  );
+  return diskWithSameFile === undefined
+    ? null
+    : `disk "${diskWithSameFile.name}" has the same file`;
 }
 
 /**

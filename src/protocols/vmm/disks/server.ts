@@ -6,20 +6,20 @@ import { parseBlockNodes, parseExportIds } from './block-nodes.ts';
 
 /**
  * Starts QEMU's NBD server on the socket `path`. Fails while another program has an export.
- * `isLeftOver` says that dwcp's server from an earlier migration still runs and must be stopped
+ * `hasLeftoverServer` says that dwcp's server from an earlier migration still runs and must be stopped
  * first.
  */
-export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> {
-  const other = parseExportIds(yield* runCommand('query-block-exports')).find(
+export function* startNbdServer(path: string, hasLeftoverServer: boolean): Dialogue<void> {
+  const foreignExportId = parseExportIds(yield* runCommand('query-block-exports')).find(
     (id) => !isDwcpName(id),
   );
-  if (other !== undefined) {
-    const what = `cannot copy the disks: QEMU is serving a disk to another program, as NBD export "${other}"`;
+  if (foreignExportId !== undefined) {
+    const what = `cannot copy the disks: QEMU is serving a disk to another program, as NBD export "${foreignExportId}"`;
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });
   }
-  yield* removeLeftovers(isLeftOver);
+  yield* cleanUpAfterDiskCopy(hasLeftoverServer);
   yield* runCommand('nbd-server-start', { addr: { type: 'unix', data: { path } } });
 }
 
@@ -27,7 +27,7 @@ export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> 
  * Cleans up after a disk copy: stops dwcp's NBD server, if it runs, and removes the temporary dirty
  * bitmaps. Another program's server stays, as do the bitmaps kept for a migration back.
  */
-export function* removeLeftovers(isServing: boolean): Dialogue<void> {
+export function* cleanUpAfterDiskCopy(isServing: boolean): Dialogue<void> {
   if (isServing) yield* runCommand('nbd-server-stop');
   for (const { name: node, bitmaps } of parseBlockNodes(
     yield* runCommand('query-named-block-nodes'),
@@ -42,6 +42,6 @@ export function* removeLeftovers(isServing: boolean): Dialogue<void> {
  * Stops dwcp's NBD server and removes its temporary dirty bitmaps. Does nothing if no such server
  * runs.
  */
-export function* stopServer(isServing: boolean): Dialogue<void> {
-  if (isServing) yield* removeLeftovers(true);
+export function* stopNbdServer(isServing: boolean): Dialogue<void> {
+  if (isServing) yield* cleanUpAfterDiskCopy(true);
 }

@@ -4,49 +4,52 @@
  */
 
 import type {
-  ImageFacts,
+  ImageFileQueries,
   ImageView,
   StoredRecord,
-  Target,
+  TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { isOnlyPartial } from './records.ts';
+import { wasNeverComplete } from './records.ts';
 
 /** What images leave free of the data directory's file system, so that the agent can write its log. */
-const SPACE_RESERVE = { share: 0.1, bytesMax: 2 ** 30 };
+const AGENT_SPACE_RESERVE = { share: 0.1, bytesMax: 2 ** 30 };
 
 export interface SpaceView extends ImageView {
   readonly vm: string;
   /** The targets of other migrations. The space that they still need is not free. */
-  readonly reserved?: readonly Target[];
+  readonly otherMigrationTargets?: readonly TargetImage[];
 }
 
 /** The space on the file system of a target. */
-interface Space {
+interface FileSystemSpace {
   readonly fileSystem: number;
   readonly directory: string;
   readonly freeBytes: number;
-  readonly spareBytes: number;
+  readonly agentReserveBytes: number;
 }
 
 /**
  * Returns the partial images to delete so that the targets fit, adding up those that share a file
  * system. Throws `ERR_DWCP_NO_ROOM` if that is not enough.
  */
-export function reclaimSpace(targets: readonly Target[], view: SpaceView): readonly StoredRecord[] {
-  const { files, reserved = [] } = view;
+export function selectImagesToReclaim(
+  targets: readonly TargetImage[],
+  view: SpaceView,
+): readonly StoredRecord[] {
+  const { files, otherMigrationTargets = [] } = view;
   const deleted = new Set<StoredRecord>();
   let partials: readonly StoredRecord[] | undefined;
   for (const [index, target] of targets.entries()) {
     if (!takesSpace(target, files)) continue;
     const space = spaceFor(target.file, view);
     const neededBytes = bytesNeededOn(space, targets.slice(0, index + 1), files);
-    const reservedBytes = bytesNeededOn(space, reserved, files);
-    let availableBytes = space.freeBytes - space.spareBytes - reservedBytes;
+    const reservedBytes = bytesNeededOn(space, otherMigrationTargets, files);
+    let availableBytes = space.freeBytes - space.agentReserveBytes - reservedBytes;
     if (neededBytes <= Math.max(0, availableBytes)) continue;
-    partials ??= abandonedImages([...targets, ...reserved], view);
+    partials ??= abandonedImages([...targets, ...otherMigrationTargets], view);
     for (const partial of partials.filter(({ file }) => isOnFileSystem(space, file, files))) {
       if (neededBytes <= availableBytes) break;
       deleted.add(partial);
@@ -58,15 +61,15 @@ export function reclaimSpace(targets: readonly Target[], view: SpaceView): reado
 }
 
 /** What the targets need in the data directory, and what they could get there at most. */
-export function dataDirectorySpace(targets: readonly Target[], view: SpaceView): DiskSpace {
-  const { files, records, vm, reserved = [] } = view;
+export function dataDirectorySpace(targets: readonly TargetImage[], view: SpaceView): DiskSpace {
+  const { files, records, vm, otherMigrationTargets = [] } = view;
   const space = spaceFor(`${records.directoryOf(vm)}/image`, view);
-  const partials = abandonedImages([...targets, ...reserved], view);
-  const freed = partials.filter(({ file }) => isOnFileSystem(space, file, files));
-  const takenBytes = space.spareBytes + bytesNeededOn(space, reserved, files);
+  const partials = abandonedImages([...targets, ...otherMigrationTargets], view);
+  const reclaimableImages = partials.filter(({ file }) => isOnFileSystem(space, file, files));
+  const takenBytes = space.agentReserveBytes + bytesNeededOn(space, otherMigrationTargets, files);
   return {
     neededBytes: bytesNeededOn(space, targets, files),
-    roomBytes: Math.max(0, space.freeBytes + usedBytesOf(freed, files) - takenBytes),
+    roomBytes: Math.max(0, space.freeBytes + usedBytesOf(reclaimableImages, files) - takenBytes),
   };
 }
 
@@ -74,27 +77,34 @@ export function dataDirectorySpace(targets: readonly Target[], view: SpaceView):
  * Throws if an image has grown from `usedBytes` while half of the agent's own space is gone. The
  * guest may write more than was reserved, compressed images expand, and other programs write too.
  */
-export function checkAgentSpaceReserve(target: Target, usedBytes: number, view: SpaceView): void {
+export function checkAgentSpaceReserve(
+  target: TargetImage,
+  usedBytes: number,
+  view: SpaceView,
+): void {
   if (!takesSpace(target, view.files)) return;
-  const { directory, freeBytes, spareBytes } = spaceFor(target.file, view);
-  if (freeBytes >= spareBytes / 2 || usedBytesOf([target], view.files) <= usedBytes) return;
+  const { directory, freeBytes, agentReserveBytes } = spaceFor(target.file, view);
+  if (freeBytes >= agentReserveBytes / 2 || usedBytesOf([target], view.files) <= usedBytes) return;
   const what = `the destination ran out of space for disk "${target.disk.name}": ${formatBytes(freeBytes)} are left in ${directory}, which its agent needs for its own data`;
-  throw new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: hintFor(target) });
+  throw new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: noSpaceHintFor(target) });
 }
 
 /** Whether the partial image of a failed migration takes more space than it leaves to others. */
-export function isPartialImageTooLarge(target: Target, view: SpaceView): boolean {
-  if (!isOnlyPartial(target) || !takesSpace(target, view.files)) return false;
-  const { freeBytes, spareBytes } = spaceFor(target.file, view);
-  return usedBytesOf([target], view.files) > freeBytes - spareBytes;
+export function isPartialImageTooLarge(target: TargetImage, view: SpaceView): boolean {
+  if (!wasNeverComplete(target) || !takesSpace(target, view.files)) return false;
+  const { freeBytes, agentReserveBytes } = spaceFor(target.file, view);
+  return usedBytesOf([target], view.files) > freeBytes - agentReserveBytes;
 }
 
-export function usedBytesOf(images: readonly { file: string }[], files: ImageFacts): number {
+export function usedBytesOf(images: readonly { file: string }[], files: ImageFileQueries): number {
   return images.reduce((sum, { file }) => sum + (files.inspect(file)?.usedBytes ?? 0), 0);
 }
 
 /** The partial images in the data directory that nobody has touched since, oldest first. */
-function abandonedImages(inUse: readonly Target[], { files, records }: SpaceView): StoredRecord[] {
+function abandonedImages(
+  inUse: readonly TargetImage[],
+  { files, records }: SpaceView,
+): StoredRecord[] {
   const used = new Set(inUse.map(({ file }) => files.identityOf(file)));
   return records
     .all()
@@ -107,52 +117,61 @@ function abandonedImages(inUse: readonly Target[], { files, records }: SpaceView
     .sort((a, b) => a.writtenMs - b.writtenMs);
 }
 
-function spaceFor(file: string, { files, records, vm }: SpaceView): Space {
+function spaceFor(file: string, { files, records, vm }: SpaceView): FileSystemSpace {
   const { sizeBytes, ...space } = files.freeSpaceFor(file);
-  const isAgents = isOnFileSystem(space, records.directoryOf(vm), files);
-  const spareBytes = Math.min(SPACE_RESERVE.bytesMax, Math.ceil(sizeBytes * SPACE_RESERVE.share));
-  return { ...space, spareBytes: isAgents ? spareBytes : 0 };
+  const holdsAgentData = isOnFileSystem(space, records.directoryOf(vm), files);
+  const spareBytes = Math.min(
+    AGENT_SPACE_RESERVE.bytesMax,
+    Math.ceil(sizeBytes * AGENT_SPACE_RESERVE.share),
+  );
+  return { ...space, agentReserveBytes: holdsAgentData ? spareBytes : 0 };
 }
 
 function isOnFileSystem(
-  { fileSystem }: Pick<Space, 'fileSystem'>,
+  { fileSystem }: Pick<FileSystemSpace, 'fileSystem'>,
   file: string,
-  files: ImageFacts,
+  files: ImageFileQueries,
 ): boolean {
   return files.freeSpaceFor(file).fileSystem === fileSystem;
 }
 
-function bytesNeededOn(space: Space, targets: readonly Target[], files: ImageFacts): number {
+function bytesNeededOn(
+  space: FileSystemSpace,
+  targets: readonly TargetImage[],
+  files: ImageFileQueries,
+): number {
   return targets
     .filter((target) => takesSpace(target, files) && isOnFileSystem(space, target.file, files))
-    .reduce((sum, target) => sum + missingBytes(target, files), 0);
+    .reduce((sum, target) => sum + remainingGrowthBytes(target, files), 0);
 }
 
-function takesSpace({ file, hasMedium }: Target, files: ImageFacts): boolean {
+function takesSpace({ file, hasMedium }: TargetImage, files: ImageFileQueries): boolean {
   return !hasMedium && !files.isDevice(file);
 }
 
 /** By how much the target's file will still grow. */
-function missingBytes(target: Target, files: ImageFacts): number {
+function remainingGrowthBytes(target: TargetImage, files: ImageFileQueries): number {
   const { disk, base, holds } = target;
   const wantedBytes = base === null && holds !== 'departure' ? disk.usedBytes : disk.topBytes;
   return Math.max(0, wantedBytes - usedBytesOf([target], files));
 }
 
 function noSpaceError(
-  target: Target,
-  space: Space,
+  target: TargetImage,
+  space: FileSystemSpace,
   neededBytes: number,
   reserved: number,
 ): DwcpError {
-  const { directory, freeBytes, spareBytes } = space;
+  const { directory, freeBytes, agentReserveBytes } = space;
   const others = reserved > 0 ? `, and other migrations need ${formatBytes(reserved)} of that` : '';
   const reserveText =
-    spareBytes > 0 ? `; the agent keeps ${formatBytes(spareBytes)} for its own data` : '';
+    agentReserveBytes > 0
+      ? `; the agent keeps ${formatBytes(agentReserveBytes)} for its own data`
+      : '';
   const what = `not enough disk space on the destination: with disk "${target.disk.name}" the VM needs ${formatBytes(neededBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free${others}${reserveText}`;
-  return new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: hintFor(target) });
+  return new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: noSpaceHintFor(target) });
 }
 
-function hintFor({ disk }: Target): string {
+function noSpaceHintFor({ disk }: TargetImage): string {
   return `Free space there, or choose another path: --disk ${disk.name}=PATH.`;
 }

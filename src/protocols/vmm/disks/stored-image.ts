@@ -2,20 +2,20 @@
  * Finds what to copy for a drive: the image below its filters. The destination puts the same filters
  * on the copy.
  */
-import type { Layer } from '../../../ports/vmm/disk-parameters.ts';
+import type { ImageLayer } from '../../../ports/vmm/disk-parameters.ts';
 import type { BlockNode, NodeImage } from './block-nodes.ts';
-import { FILE_DRIVERS, FILTERS, formatNodes, imageFile } from './image-names.ts';
+import { FILE_DRIVERS, FILTER_DRIVERS, formatDriverNodesOf, imageFile } from './image-names.ts';
 import type { Medium } from './selection.ts';
 
 export interface SourceFiles {
   /** Makes the path of an image absolute. */
   readonly resolve: (file: string) => string;
   /** For each open file that was removed or replaced, a path that still leads to it, or null. */
-  readonly lost: ReadonlyMap<string, string | null>;
+  readonly unlinkedFilePaths: ReadonlyMap<string, string | null>;
 }
 
 /** The medium by its file, with the node that holds the image, or the reason why none can be copied. */
-export function storedImage(
+export function resolveStoredImage(
   medium: Medium,
   nodes: readonly BlockNode[],
   files: SourceFiles,
@@ -26,7 +26,7 @@ export function storedImage(
   const node = isPlain || top === undefined ? top : nodeToCopy(top, nodes);
   if (node === undefined) {
     const obstacle = `QEMU reads ${file} in a way that a copy would not keep`;
-    return { ...medium, file, ...(top !== undefined && { obstacle }) };
+    return { ...medium, file, ...(top !== undefined && { copyObstacle: obstacle }) };
   }
   const [image, ...backing] = node.chain;
   const stored =
@@ -44,8 +44,9 @@ export function storedImage(
 }
 
 function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | undefined {
-  const image = top.chain.find(({ format }) => !FILTERS.has(format));
-  if (image === undefined || image.isEncrypted || formatNodes(image.file).length > 1) return;
+  const image = top.chain.find(({ format }) => !FILTER_DRIVERS.has(format));
+  if (image === undefined || image.isEncrypted || formatDriverNodesOf(image.file).length > 1)
+    return;
   // A raw node may show only a part of its file. The whole file is copied, so the offset stays right.
   const isRaw = formatOf(image) === 'raw';
   if (!isRaw && image === top.chain[0]) return top;
@@ -64,25 +65,28 @@ function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | un
  */
 function reopenInstructions(
   chain: readonly NodeImage[],
-  { resolve, lost }: SourceFiles,
-): Pick<Medium, 'layers' | 'obstacle'> {
-  const images = chain.filter(({ format }) => !FILTERS.has(format));
+  { resolve, unlinkedFilePaths }: SourceFiles,
+): Pick<Medium, 'layers' | 'copyObstacle'> {
+  const images = chain.filter(({ format }) => !FILTER_DRIVERS.has(format));
   const paths = images.map((image) => resolve(imageFile(image.file)));
-  const namesBacking = images.some((image) => 'backing' in (formatNodes(image.file)[0] ?? {}));
-  if (!namesBacking && !paths.some((path) => lost.has(path))) return {};
-  const lostPath = paths.find((path) => lost.get(path) === null);
+  const hasExplicitBacking = images.some(
+    (image) => 'backing' in (formatDriverNodesOf(image.file)[0] ?? {}),
+  );
+  if (!hasExplicitBacking && !paths.some((path) => unlinkedFilePaths.has(path))) return {};
+  const lostPath = paths.find((path) => unlinkedFilePaths.get(path) === null);
   if (lostPath !== undefined)
-    return { obstacle: `${lostPath} was renamed or replaced while the VM ran` };
-  if (!images.slice(1).every(isWhole)) return { obstacle: 'it uses only a part of a backing file' };
-  const layers = images.map((image, at): Layer => {
+    return { copyObstacle: `${lostPath} was renamed or replaced while the VM ran` };
+  if (!images.slice(1).every(usesWholeFile))
+    return { copyObstacle: 'it uses only a part of a backing file' };
+  const layers = images.map((image, at): ImageLayer => {
     const path = paths[at] as string;
-    return { file: lost.get(path) ?? path, format: formatOf(image) };
+    return { file: unlinkedFilePaths.get(path) ?? path, format: formatOf(image) };
   });
   return { layers };
 }
 
-function isWhole({ file }: NodeImage): boolean {
-  const nodes = formatNodes(file);
+function usesWholeFile({ file }: NodeImage): boolean {
+  const nodes = formatDriverNodesOf(file);
   return nodes.length <= 1 && nodes.every((node) => !('offset' in node || 'size' in node));
 }
 

@@ -5,11 +5,11 @@
 
 import type {
   FoundImage,
-  ImageFacts,
+  ImageFileQueries,
   ImageFingerprints,
   RecordedImages,
   StoredRecord,
-  Target,
+  TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
 import type {
   CopiedDisk,
@@ -30,32 +30,32 @@ import {
 } from '../../volumes/overwrite.ts';
 import { isReadOnly } from './copied-disks.ts';
 import type { MigrationIdentity } from './records.ts';
-import { reclaimSpace, type SpaceView } from './space.ts';
+import { type SpaceView, selectImagesToReclaim } from './space.ts';
 
 /**
  * For estimating qcow2 metadata. A cluster's table entries take 10 bytes; the other 6 and the spare
  * clusters cover the top-level tables and the header.
  */
-const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
+const QCOW2_OVERHEAD = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
 
 export interface TargetContext extends SpaceView, Pick<MigrationIdentity, 'epoch'> {
   /** The id of this migration, if the destination QEMU of its earlier attempt is still to be killed. */
-  readonly resumes?: string | null;
+  readonly resumedMigrationId?: string | null;
   /** Whether a disk keeps its path by default, instead of going to the data directory. */
-  readonly keepsPaths?: boolean;
+  readonly keepsSourcePaths?: boolean;
   /** Absent in a dry run. */
   readonly migrationId?: string;
   /** For each target that exists, by its path. */
   readonly evidence: ReadonlyMap<string, TargetEvidence>;
 }
 
-type TargetPathContext = Pick<TargetContext, 'files' | 'records' | 'vm' | 'keepsPaths'>;
+type TargetPathContext = Pick<TargetContext, 'files' | 'records' | 'vm' | 'keepsSourcePaths'>;
 
 /**
  * Verifies that this host sees the same file as the source. A replica may have the same inode, but
  * not the lock that the source QEMU holds.
  */
-export function verifyShared({ file, inode }: SharedDisk, files: ImageFacts): void {
+export function verifySharedDisk({ file, inode }: SharedDisk, files: ImageFileQueries): void {
   if (inode === null) return;
   if (files.inodeOf(file) === inode && files.inspect(file)?.isBusy === true) return;
   const what = `cannot treat the disk as shared storage: ${file} is on a network file system, but the destination does not see the file that the VM has open (there, that path is missing, is another file, or does not show the source QEMU's file lock)`;
@@ -92,20 +92,20 @@ export function matchLocalFiles(
  */
 export function chooseTargets(
   disks: readonly IncomingDisk[],
-  arrival: TargetContext,
-): readonly Target[] {
-  const { files } = arrival;
-  const targets = disks.map((incoming) => chooseTarget(incoming, arrival));
-  const usedPlaces = new Set(
+  context: TargetContext,
+): readonly TargetImage[] {
+  const { files } = context;
+  const targets = disks.map((incoming) => chooseTarget(incoming, context));
+  const usedFileIdentities = new Set(
     disks.flatMap(({ base }) => (base ? files.identityOrRealPathOf(base.file) : [])),
   );
   for (const { disk, file } of targets.filter(({ hasMedium }) => !hasMedium)) {
     const place = files.identityOrRealPathOf(file);
-    if (usedPlaces.has(place))
+    if (usedFileIdentities.has(place))
       throw unsuitableTargetError(disk, file, 'another image of this VM uses that path');
-    usedPlaces.add(place);
+    usedFileIdentities.add(place);
   }
-  reclaimSpace(targets, arrival);
+  selectImagesToReclaim(targets, context);
   return targets;
 }
 
@@ -113,10 +113,10 @@ export function chooseTargets(
  * Describes an opened destination image to the source: its path, what it already contains, and
  * whether this host will read it in full before the copy.
  */
-export function offerOf(
-  target: Target,
+export function diskOfferOf(
+  target: TargetImage,
   image: { readonly backingFiles: readonly string[]; readonly secret: string },
-  isCompared: boolean,
+  isCopyVerified: boolean,
 ): DiskOffer {
   // Treat the contents of an image with a backing file as unknown, because no record says whether
   // that backing file has changed.
@@ -126,32 +126,41 @@ export function offerOf(
   // that equal blocks can be skipped. An unchanged image from the VM's earlier stay on this host is
   // read only if the copy will be verified, which also needs the digests of the blocks that are not
   // sent.
-  const isSurveyed = holds === 'departure' ? isCompared : holds !== 'zeros';
+  const isSurveyed = holds === 'departure' ? isCopyVerified : holds !== 'zeros';
   return { file: target.file, holds, isSurveyed, secret: image.secret };
 }
 
-export function targetFile({ disk, hasMedium }: IncomingDisk, places: TargetPathContext): string {
+export function targetFile(
+  { disk, hasMedium }: IncomingDisk,
+  pathContext: TargetPathContext,
+): string {
   return (
-    disk.target ?? (places.keepsPaths || hasMedium ? disk.file : defaultTargetFile(disk, places))
+    disk.target ??
+    (pathContext.keepsSourcePaths || hasMedium ? disk.file : defaultTargetFile(disk, pathContext))
   );
 }
 
-function chooseTarget(incoming: IncomingDisk, arrival: TargetContext): Target {
-  const { files, records } = arrival;
+function chooseTarget(incoming: IncomingDisk, context: TargetContext): TargetImage {
+  const { files, records } = context;
   const { disk, hasMedium } = incoming;
-  const file = targetFile(incoming, arrival);
-  const label = arrival.evidence.get(file)?.found.label;
-  const place = { ...incoming, file, label, isOversized: isOversized(file, disk, files) };
+  const file = targetFile(incoming, context);
+  const label = context.evidence.get(file)?.found.label;
+  const place = {
+    ...incoming,
+    file,
+    label,
+    isOversized: isDeviceLargerThanDisk(file, disk, files),
+  };
   if (hasMedium) return { ...place, holds: 'medium', record: null };
   const [record = null] = records.recordsOfFiles([file]);
-  return { ...place, record, holds: existingContentOf(disk, file, record, arrival) };
+  return { ...place, record, holds: existingContentOf(disk, file, record, context) };
 }
 
 /** Whether the guest would see its disk grow if it got the whole of `file`. */
-export function isOversized(
+export function isDeviceLargerThanDisk(
   file: string,
   disk: Pick<CopiedDisk, 'format' | 'sizeBytes'>,
-  files: ImageFacts,
+  files: ImageFileQueries,
 ): boolean {
   const deviceBytes = files.isDevice(file) ? (files.inspect(file)?.fileBytes ?? 0) : 0;
   return disk.format === 'raw' && deviceBytes > disk.sizeBytes;
@@ -162,66 +171,68 @@ function defaultTargetFile(
   { files, records, vm }: TargetPathContext,
 ): string {
   const directory = records.directoryOf(vm);
-  const last = records.of(vm).find(({ file, ...record }) => {
+  const previousRecord = records.of(vm).find(({ file, ...record }) => {
     // Do not reuse the path of a read-only image that the operator chose, outside dwcp's directory.
     // The drive may hold another disc by now, which would overwrite that file.
     if (record.isReadOnly && file.slice(0, file.lastIndexOf('/')) !== directory) return false;
     return record.disk === name && record.format === format && files.identityOf(file) !== null;
   });
-  return last?.file ?? `${directory}/${name}.${format}`;
+  return previousRecord?.file ?? `${directory}/${name}.${format}`;
 }
 
 function existingContentOf(
   disk: CopiedDisk,
   file: string,
   record: StoredRecord | null,
-  arrival: TargetContext,
+  context: TargetContext,
 ): ExistingContent {
-  const { files, vm, epoch, resumes, keepsPaths = false } = arrival;
+  const { files, vm, epoch, resumedMigrationId, keepsSourcePaths = false } = context;
   const found = files.inspect(file);
   if (found === null) {
-    const pathObstacle = files.pathObstacle(file, keepsPaths || disk.target !== null);
+    const pathObstacle = files.whyCannotCreate(file, keepsSourcePaths || disk.target !== null);
     if (pathObstacle !== null) throw unsuitableTargetError(disk, file, pathObstacle);
     return 'zeros';
   }
   // The earlier attempt's QEMU has the image open, but never ran and so never wrote to it.
-  const isResumed = record?.state === 'arriving' && record.migrationId === resumes;
+  const isResumed = record?.state === 'arriving' && record.migrationId === resumedMigrationId;
   if (found.isBusy && !isResumed)
     throw unsuitableTargetError(disk, file, 'a process uses it, or it is mounted');
-  const evidence = arrival.evidence.get(file);
+  const evidence = context.evidence.get(file);
   if (evidence === undefined)
     throw unsuitableTargetError(disk, file, 'it changed while it was being examined');
-  const inUse = objectionToUse(disk, evidence);
-  if (inUse !== null) throw unsuitableTargetError(disk, file, inUse.why, inUse.hint);
+  const inUseObjection = objectionToUse(disk, evidence);
+  if (inUseObjection !== null)
+    throw unsuitableTargetError(disk, file, inUseObjection.why, inUseObjection.hint);
   if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
     const hint = `Name another target. If that disk is no longer needed, remove ${record.path}.`;
     throw unsuitableTargetError(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
   }
   if (found.fileBytes === 0 && !found.isDevice) return 'zeros';
-  const whyForeign = foreignImageReason(found, record);
-  if (whyForeign !== null) {
-    const mismatch = mismatchOf(disk, found);
+  const whyUnsafe = whyUnsafeToOverwrite(found, record);
+  if (whyUnsafe !== null) {
+    const mismatch = describeImageMismatch(disk, found);
     if (mismatch !== null) throw unsuitableTargetError(disk, file, mismatch);
     const isOurDevice =
       found.isDevice &&
       record !== null &&
-      (record.migrationId === arrival.migrationId ||
+      (record.migrationId === context.migrationId ||
         isUnchangedFormerDevice(disk, record, evidence));
-    if (!isOurDevice) checkOverwrite({ disk, file, record }, evidence, whyForeign);
+    if (!isOurDevice) checkOverwrite({ disk, file, record }, evidence, whyUnsafe);
     // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
     // name any file of this host.
     return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
   }
-  if (record?.format !== disk.format || sizeOf(disk, found) !== disk.sizeBytes) return 'zeros';
-  const isLast = record.state === 'left' && record.epoch === epoch - 1;
-  return isLast && disk.recordedEpoch === record.epoch ? 'departure' : 'unknown';
+  if (record?.format !== disk.format || virtualSizeOf(disk, found) !== disk.sizeBytes)
+    return 'zeros';
+  const isLeftInPreviousEpoch = record.state === 'left' && record.epoch === epoch - 1;
+  return isLeftInPreviousEpoch && disk.recordedEpoch === record.epoch ? 'departure' : 'unknown';
 }
 
 /** Throws unless the operator gives the target up, and it is proven not to be the source. */
 function checkOverwrite(
-  { disk, file, record }: Pick<Target, 'disk' | 'file' | 'record'>,
+  { disk, file, record }: Pick<TargetImage, 'disk' | 'file' | 'record'>,
   evidence: TargetEvidence,
-  whyForeign: string,
+  whyUnsafe: string,
 ): void {
   const isRetry = record !== null && isPartlyCopiedDevice(record, evidence);
   const objection = isRetry ? null : objectionToOverwrite(disk, evidence);
@@ -230,18 +241,18 @@ function checkOverwrite(
   if (disk.mayOverwrite) return;
   // Hints are followed unread, so they offer to overwrite only what holds nobody's data.
   if (!isRetry && evidence.samples?.isBlank !== true)
-    throw unsuitableTargetError(disk, file, whyForeign);
+    throw unsuitableTargetError(disk, file, whyUnsafe);
   const state = isRetry ? 'An earlier copy of this disk to it failed' : 'It reads blank';
   const choice = shellQuote(`${disk.name}=${file}`);
   throw unsuitableTargetError(
     disk,
     file,
-    whyForeign,
+    whyUnsafe,
     `${state}. To use it: --disk ${choice} --overwrite`,
   );
 }
 
-function foreignImageReason(
+function whyUnsafeToOverwrite(
   { isDevice, writtenMs }: FoundImage,
   record: StoredRecord | null,
 ): string | null {
@@ -254,32 +265,34 @@ function foreignImageReason(
   return isUntouched ? null : 'it was modified after the VM left';
 }
 
-function mismatchOf(disk: CopiedDisk, found: FoundImage): string | null {
+function describeImageMismatch(disk: CopiedDisk, found: FoundImage): string | null {
   if (found.isDevice) {
-    const neededBytes = deviceBytesFor(disk);
+    const neededBytes = requiredDeviceBytes(disk);
     if (found.fileBytes >= neededBytes) return null;
     return `it is too small, with ${found.fileBytes} bytes where the full disk takes ${neededBytes} as ${disk.format}`;
   }
   const format = found.qcow2 === null ? 'raw' : 'qcow2';
   if (format !== disk.format) return `its format is ${format}, but the disk is ${disk.format}`;
   if (format === 'qcow2' && found.qcow2?.snapshots !== 0) return 'it has internal snapshots';
-  const sizeBytes = sizeOf(disk, found);
+  const sizeBytes = virtualSizeOf(disk, found);
   if (sizeBytes === disk.sizeBytes) return null;
   const sizeWord = sizeBytes < disk.sizeBytes ? 'small' : 'large';
   return `it is too ${sizeWord}, with ${sizeBytes} bytes for a disk of ${disk.sizeBytes}`;
 }
 
-function sizeOf({ format }: CopiedDisk, { fileBytes, qcow2 }: FoundImage): number {
+function virtualSizeOf({ format }: CopiedDisk, { fileBytes, qcow2 }: FoundImage): number {
   return format === 'raw' ? fileBytes : (qcow2?.sizeBytes ?? 0);
 }
 
 /** The size of a device that still holds the disk after the guest has written every block. */
-function deviceBytesFor(disk: CopiedDisk): number {
+function requiredDeviceBytes(disk: CopiedDisk): number {
   if (disk.format === 'raw') return disk.sizeBytes;
-  const clusterBytes = disk.clusterBytes ?? QCOW2.clusterBytes;
-  const data = Math.ceil(disk.sizeBytes / clusterBytes);
-  const tables = Math.ceil((data * QCOW2.tableBytesPerCluster) / clusterBytes);
-  return (data + tables + QCOW2.spareClusters) * clusterBytes;
+  const clusterBytes = disk.clusterBytes ?? QCOW2_OVERHEAD.clusterBytes;
+  const dataClusters = Math.ceil(disk.sizeBytes / clusterBytes);
+  const tableClusters = Math.ceil(
+    (dataClusters * QCOW2_OVERHEAD.tableBytesPerCluster) / clusterBytes,
+  );
+  return (dataClusters + tableClusters + QCOW2_OVERHEAD.spareClusters) * clusterBytes;
 }
 
 function unsuitableTargetError(

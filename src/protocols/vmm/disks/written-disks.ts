@@ -1,9 +1,9 @@
 /** The disks that a VM writes to, in a form that can be compared between VMs of any kind. */
-import type { WrittenDisk } from '../../../ports/vmm/disk-images.ts';
+import type { WritableDisk } from '../../../ports/vmm/disk-images.ts';
 
-export type DiskLocation = Omit<WrittenDisk, 'isShareable'>;
+export type DiskLocation = Omit<WritableDisk, 'isShareable'>;
 
-const LOOPBACK = /^(?:localhost|127\.|\[?::1\b)/;
+const LOOPBACK_HOST_PATTERN = /^(?:localhost|127\.|\[?::1\b)/;
 const DEFAULT_PORT_PATTERN = /:(?:3260|3300|6789|10809|24007)$/;
 
 export function networkDiskLocation(
@@ -14,7 +14,7 @@ export function networkDiskLocation(
   return {
     location: `${protocol}:${name}`,
     servers: servers.map((server) => server.replace(DEFAULT_PORT_PATTERN, '')),
-    isShared: !servers.some((server) => LOOPBACK.test(server)),
+    isShared: !servers.some((server) => LOOPBACK_HOST_PATTERN.test(server)),
   };
 }
 
@@ -31,10 +31,10 @@ export function diskLocationOf(file: string, isShared: boolean): DiskLocation | 
 
 /** The first of `own` that must not be opened while another VM writes to `others`. */
 export function findConflictingDisk(
-  own: readonly WrittenDisk[],
-  others: readonly WrittenDisk[],
+  own: readonly WritableDisk[],
+  others: readonly WritableDisk[],
   isSameHost: boolean,
-): WrittenDisk | undefined {
+): WritableDisk | undefined {
   return own.find((disk) =>
     others.some(
       (other) => isSameDisk(disk, other, isSameHost) && !(disk.isShareable && other.isShareable),

@@ -6,11 +6,11 @@ import { type Fields, fieldsOf, textOf } from '../answers.ts';
 import type { Dialogue } from '../dialogue.ts';
 import { displayName } from '../disks/ceph-names.ts';
 import { FILE_DRIVERS, imageFile } from '../disks/image-names.ts';
-import { TEMPORARY_OVERLAY } from '../open-images.ts';
-import { findLocks, readNodes } from './rbd.ts';
+import { TEMPORARY_OVERLAY_PATTERN } from '../open-images.ts';
+import { findRbdLocks, queryBlockNodes } from './rbd.ts';
 
 /** Network drivers that cache writes inside QEMU, where only QEMU could flush them. */
-const CACHING_CLIENTS: ReadonlySet<unknown> = new Set(['rbd', 'gluster']);
+const WRITE_CACHING_DRIVERS: ReadonlySet<unknown> = new Set(['rbd', 'gluster']);
 
 export interface HandoverPlan extends Omit<HandoverSteps, 'slowForUs'> {
   /** The files that QEMU never flushes. */
@@ -27,24 +27,28 @@ export interface HandoverFacts {
 
 /** Throws if writes could be lost. */
 export function* planHandover(facts: HandoverFacts): Dialogue<HandoverPlan> {
-  const nodes = yield* readNodes();
-  const unflushed = nodes.filter(({ cache }) => fieldsOf(cache)['no-flush'] === true);
-  refuseClientCaches(facts.vm, unflushed);
+  const nodes = yield* queryBlockNodes();
+  const noFlushNodes = nodes.filter(({ cache }) => fieldsOf(cache)['no-flush'] === true);
+  refuseClientCaches(facts.vm, noFlushNodes);
   // Read-only nodes count too: the guest wrote to a backing file until its snapshot.
-  const files = sharedFiles(unflushed, facts);
-  const [written] = sharedFiles(unflushed.filter(isWritable), facts);
-  if (facts.mayPostcopy && written !== undefined) {
-    const what = `"${facts.vm}" cannot migrate by post-copy: QEMU never flushes ${written} (cache=unsafe), and could still write to it after dwcp has done so`;
+  const files = sharedFiles(noFlushNodes, facts);
+  const [unflushedWritableFile] = sharedFiles(noFlushNodes.filter(isWritable), facts);
+  if (facts.mayPostcopy && unflushedWritableFile !== undefined) {
+    const what = `"${facts.vm}" cannot migrate by post-copy: QEMU never flushes ${unflushedWritableFile} (cache=unsafe), and could still write to it after dwcp has done so`;
     const hint = 'Migrate it without --allow-postcopy, or restart it with cache=none.';
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
   }
-  const locks = yield* findLocks(nodes);
-  const late = locks.filter(({ drive }) => drive === null);
-  const warnings = late.map(
+  const locks = yield* findRbdLocks(nodes);
+  const locksWithoutDrive = locks.filter(({ drive }) => drive === null);
+  const warnings = locksWithoutDrive.map(
     ({ image }) =>
       `the Ceph image ${image} is not raw, or has detect-zeroes, so its lock moves only when the guest writes: if the guest is idle just after the switchover, its next write may take up to 30 s`,
   );
-  const steps = { flushes: files.length > 0, releases: locks.length > 0, lingers: late.length > 0 };
+  const steps = {
+    flushes: files.length > 0,
+    releases: locks.length > 0,
+    lingers: locksWithoutDrive.length > 0,
+  };
   return { ...steps, files, warnings };
 }
 
@@ -52,13 +56,13 @@ function sharedFiles(nodes: readonly Fields[], facts: HandoverFacts): readonly s
   return nodes
     .filter(({ drv }) => FILE_DRIVERS.has(drv))
     .map(({ file }) => facts.resolve(imageFile(textOf(file))))
-    .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY_OVERLAY.test(file));
+    .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY_OVERLAY_PATTERN.test(file));
 }
 
-function refuseClientCaches(vm: string, unflushed: readonly Fields[]): void {
-  const node = unflushed
+function refuseClientCaches(vm: string, noFlushNodes: readonly Fields[]): void {
+  const node = noFlushNodes
     .filter(isWritable)
-    .find(({ drv, cache }) => CACHING_CLIENTS.has(drv) && fieldsOf(cache)['direct'] !== true);
+    .find(({ drv, cache }) => WRITE_CACHING_DRIVERS.has(drv) && fieldsOf(cache)['direct'] !== true);
   if (node === undefined) return;
   const what = `cannot migrate "${vm}": QEMU caches its writes to ${displayName(textOf(node['file']))} and never flushes them (cache=unsafe), so the destination would read stale data`;
   const hint = 'Set cache=none or cache=writeback for that disk, and restart the VM.';

@@ -22,11 +22,11 @@ export interface RbdLock {
   readonly drive: string | null;
 }
 
-export function* readNodes(): Dialogue<readonly Fields[]> {
+export function* queryBlockNodes(): Dialogue<readonly Fields[]> {
   return listOf(yield* runCommand('query-named-block-nodes', { flat: true }));
 }
 
-export function* findLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLock[]> {
+export function* findRbdLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLock[]> {
   const images = nodes.filter(({ drv, ro }) => drv === 'rbd' && ro === false);
   if (images.length === 0) return [];
   const drives = listOf(yield* runCommand('query-blockstats'));
@@ -38,19 +38,21 @@ export function* findLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLock[
   };
   return images.map((image) => ({
     image: displayName(textOf(image['file'])),
-    drive: driveOf(drives.find((drive) => leadsToImage(drive, image)) ?? {}),
+    drive: qemuIoDriveArgOf(drives.find((drive) => leadsToImage(drive, image)) ?? {}),
   }));
 }
 
 /** Starts an empty write on each RBD drive, and returns their locks. This host must own the VM. */
-export function* requestLocks(): Dialogue<readonly RbdLock[]> {
-  const runs = fieldsOf(yield* runCommand('query-status'))['running'] === true;
+export function* requestRbdLocks(): Dialogue<readonly RbdLock[]> {
+  const isRunning = fieldsOf(yield* runCommand('query-status'))['running'] === true;
   // QEMU aborts on a write to an inactive node. Before version 10, only resuming activates them.
-  const [isActive] = runs
+  const [isActive] = isRunning
     ? [true]
     : yield* tryCommands(command('blockdev-set-active', { active: true }));
   if (!isActive) return [];
-  const locks = (yield* findLocks(yield* readNodes())).filter(({ drive }) => drive !== null);
+  const locks = (yield* findRbdLocks(yield* queryBlockNodes())).filter(
+    ({ drive }) => drive !== null,
+  );
   // A synchronous write would stop the whole VM for as long as the source does not answer.
   const writes = locks.map(({ drive }) =>
     command('human-monitor-command', { 'command-line': `qemu-io ${drive} "aio_write -q 0 0"` }),
@@ -61,10 +63,10 @@ export function* requestLocks(): Dialogue<readonly RbdLock[]> {
 
 /** The locks on whose drives no write has completed, neither dwcp's nor the guest's. */
 export function* locksNotYetAcquired(locks: readonly RbdLock[]): Dialogue<readonly RbdLock[]> {
-  const unwritten = listOf(yield* runCommand('query-blockstats'))
+  const unwrittenDrives = listOf(yield* runCommand('query-blockstats'))
     .filter(({ stats }) => fieldsOf(stats)['wr_operations'] === 0)
-    .map(driveOf);
-  return locks.filter(({ drive }) => unwritten.includes(drive));
+    .map(qemuIoDriveArgOf);
+  return locks.filter(({ drive }) => unwrittenDrives.includes(drive));
 }
 
 function passesEmptyWrites(node: Fields): boolean {
@@ -72,7 +74,7 @@ function passesEmptyWrites(node: Fields): boolean {
   return isWritable && PASS_THROUGH_DRIVERS.has(node['drv']) && node['detect_zeroes'] === 'off';
 }
 
-function driveOf({ device, qdev }: Fields): string | null {
+function qemuIoDriveArgOf({ device, qdev }: Fields): string | null {
   if (DRIVE_NAME_PATTERN.test(textOf(device))) return textOf(device);
   return DRIVE_NAME_PATTERN.test(textOf(qdev)) ? `-d ${textOf(qdev)}` : null;
 }

@@ -8,18 +8,18 @@ export interface DataPathFacts {
   /**
    * Why dwcp cannot copy this QEMU's RAM directly, with the remedy if there is one. Null if it can.
    */
-  readonly obstacle: string | null;
+  readonly directPathObstacle: string | null;
   /**
    * Reads the feature flag `direct-memory`, which lets dwcp copy the RAM itself, outside QEMU's
    * migration stream. It is called only when nothing else rules that out.
    */
-  readonly isFlagOn: () => boolean;
+  readonly isDirectMemoryFlagOn: () => boolean;
   readonly mayPostcopy: boolean;
   /** What is known once the destination is ready to receive the VM. Null before that. */
-  readonly prepared: PreparedFacts | null;
+  readonly prepared: PreparedDestinationFacts | null;
 }
 
-export interface PreparedFacts extends LinkState {
+export interface PreparedDestinationFacts extends LinkState {
   /**
    * How the destination is prepared to receive the RAM. It offers direct writes into its QEMU's RAM
    * only if the source asked for that.
@@ -57,22 +57,26 @@ export interface DataPath {
   readonly stagingBytes?: number;
 }
 
-const DIRECT: DataPath = { memory: { dataPath: 'direct', reason: null }, route: 'whole' };
-const NOT_OFFERED =
+const DIRECT_DATA_PATH: DataPath = { memory: { dataPath: 'direct', reason: null }, route: 'whole' };
+const NO_DIRECT_OFFER_REASON =
   'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
 
-const NO_PAGES =
+const UNCOMPRESSED_STREAM_REASON =
   "uncompressed, because the destination's release is older or its agent may not write to QEMU's memory";
 
 export function chooseDataPath(facts: DataPathFacts): DataPath {
-  const { obstacle, prepared } = facts;
+  const { directPathObstacle, prepared } = facts;
   const stream = (reason: string): DataPath =>
-    prepared === null ? viaStream(reason, 'whole') : chooseStreamRoute(reason, facts, prepared);
-  if (prepared?.offer.path === 'direct') return DIRECT;
-  if (obstacle !== null) return stream(obstacle);
+    prepared === null
+      ? streamDataPath(reason, 'whole')
+      : chooseStreamRoute(reason, facts, prepared);
+  if (prepared?.offer.path === 'direct') return DIRECT_DATA_PATH;
+  if (directPathObstacle !== null) return stream(directPathObstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
-  if (!facts.isFlagOn()) return stream('the flag direct-memory is off');
-  return prepared === null ? DIRECT : stream(prepared.offer.reason ?? NOT_OFFERED);
+  if (!facts.isDirectMemoryFlagOn()) return stream('the flag direct-memory is off');
+  return prepared === null
+    ? DIRECT_DATA_PATH
+    : stream(prepared.offer.reason ?? NO_DIRECT_OFFER_REASON);
 }
 
 /**
@@ -83,7 +87,7 @@ export function stagingBytesFor(offer: QemuEndpoint['memory'], digestKey: Digest
   return offer.path === 'stream' && digestKey === null ? (offer.stagingBytes ?? 0) : 0;
 }
 
-function viaStream(reason: string, route: StreamRoute): DataPath {
+function streamDataPath(reason: string, route: StreamRoute): DataPath {
   return { memory: { dataPath: 'stream', reason }, route };
 }
 
@@ -91,32 +95,34 @@ function viaStream(reason: string, route: StreamRoute): DataPath {
 function chooseStreamRoute(
   reason: string,
   facts: DataPathFacts,
-  prepared: PreparedFacts,
+  prepared: PreparedDestinationFacts,
 ): DataPath {
   const { offer, previousFailure, isPlainTcp, stagingBytes = 0 } = prepared;
   const takesPages = offer.path === 'stream' && (offer.takesPages || stagingBytes > 0);
   const throughEngine = (why: string): DataPath => {
-    if (facts.mayPostcopy) return viaStream(why, 'whole');
-    if (!takesPages) return viaStream(`${why}; ${NO_PAGES}`, 'whole');
-    return { ...viaStream(why, 'pages'), ...(stagingBytes > 0 && { stagingBytes }) };
+    if (facts.mayPostcopy) return streamDataPath(why, 'whole');
+    if (!takesPages) return streamDataPath(`${why}; ${UNCOMPRESSED_STREAM_REASON}`, 'whole');
+    return { ...streamDataPath(why, 'pages'), ...(stagingBytes > 0 && { stagingBytes }) };
   };
-  if (prepared.hasBitmaps) return viaStream(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
+  if (prepared.hasBitmaps)
+    return streamDataPath(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
   if (previousFailure !== null) return throughEngine(`${reason}; ${previousFailure}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
     return throughEngine(reason);
   }
-  const without = (why: string): DataPath =>
+  const withoutDedicated = (why: string): DataPath =>
     throughEngine(`${reason}; no dedicated connection, because ${why}`);
-  const need = reasonToUseEngine(prepared);
-  if (need !== null) return without(need);
+  const engineReason = reasonToUseEngine(prepared);
+  if (engineReason !== null) return withoutDedicated(engineReason);
   // A QEMU that paused the VM by itself resumes it when the connection breaks.
-  if (!prepared.awaitsSwitchover) return without('this QEMU does not let dwcp time the switchover');
+  if (!prepared.awaitsSwitchover)
+    return withoutDedicated('this QEMU does not let dwcp time the switchover');
   if (offer.path !== 'stream' || offer.ticket === undefined) {
-    return without('the destination offers none');
+    return withoutDedicated('the destination offers none');
   }
   return {
-    ...viaStream(`${reason}; over a dedicated connection`, 'dedicated'),
+    ...streamDataPath(`${reason}; over a dedicated connection`, 'dedicated'),
     ticket: offer.ticket,
   };
 }
@@ -139,8 +145,8 @@ export function awaitsSwitchover(
 
 function machineWaitsForSwitchoverAck(machine: string, args: readonly string[]): boolean {
   const [, major = 0, minor = 0] = /-(\d+)\.(\d+)(?:-machine)?$/.exec(machine)?.map(Number) ?? [];
-  const isNew =
+  const isNewMachineType =
     major > NEW_SWITCHOVER_MACHINE_VERSION[0] ||
     (major === NEW_SWITCHOVER_MACHINE_VERSION[0] && minor >= NEW_SWITCHOVER_MACHINE_VERSION[1]);
-  return !isNew || args.includes(LEGACY_SWITCHOVER_ACK);
+  return !isNewMachineType || args.includes(LEGACY_SWITCHOVER_ACK);
 }

@@ -8,12 +8,12 @@ import type { DedicatedCounters } from '../../../ports/transport.ts';
 import { formatRate } from '../../../util/units.ts';
 
 /** The name under which QEMU holds the connection's descriptor. */
-export const DESCRIPTOR_NAME = 'dwcp-stream';
+export const STREAM_FD_NAME = 'dwcp-stream';
 
 export interface LinkState {
   /** The link sends pages as they are, without compression or deduplication. */
-  readonly isRaw: boolean;
-  readonly isLimited: boolean;
+  readonly sendsUnencodedPages: boolean;
+  readonly hasBandwidthLimit: boolean;
   /** Only its bandwidth limit makes the link encode. Default false. */
   readonly encodesForLimit?: boolean;
 }
@@ -25,13 +25,13 @@ export interface LinkState {
  */
 const START_OVER_BELOW_BYTES_PER_SEC = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
-const MEASUREMENT_MIN_US = 2_000_000;
+const RATE_MEASUREMENT_MIN_US = 2_000_000;
 
 /** Why the link needs the engine now, or null if it does not. */
 export function reasonToUseEngine(link: LinkState, sent?: DedicatedCounters): string | null {
-  if (link.isLimited || link.encodesForLimit) return 'the link has a bandwidth limit';
-  if (!link.isRaw) return 'the link compresses';
-  if (sent === undefined || sent.networkUs < MEASUREMENT_MIN_US) return null;
+  if (link.hasBandwidthLimit || link.encodesForLimit) return 'the link has a bandwidth limit';
+  if (!link.sendsUnencodedPages) return 'the link compresses';
+  if (sent === undefined || sent.networkUs < RATE_MEASUREMENT_MIN_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
   if (bytesPerSec >= START_OVER_BELOW_BYTES_PER_SEC) return null;
   return `the network carried only ${formatRate(bytesPerSec)}`;

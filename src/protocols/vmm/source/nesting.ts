@@ -13,16 +13,16 @@ import { command, type Dialogue, type QmpCommand, runCommand } from '../dialogue
 import { isRefusal } from '../machine.ts';
 
 /** `impossible` includes an emulated CPU, all of whose writes go through QEMU's page tables. */
-type Nesting = 'impossible' | 'unused' | 'used' | 'unknown';
+type NestedGuestUsage = 'impossible' | 'unused' | 'used' | 'unknown';
 
-const STATISTICS = ['nested_run', 'guest_mode'];
+const NESTING_STAT_NAMES = ['nested_run', 'guest_mode'];
 
 export const QUERY_NESTING: QmpCommand = command('query-stats', {
   target: 'vcpu',
-  providers: [{ provider: 'kvm', names: STATISTICS }],
+  providers: [{ provider: 'kvm', names: NESTING_STAT_NAMES }],
 });
 
-const OBSTACLES: Readonly<Record<Nesting, string | null>> = {
+const DIRECT_PATH_OBSTACLES: Readonly<Record<NestedGuestUsage, string | null>> = {
   impossible: null,
   unused: null,
   used: 'it has run nested guests, whose writes only QEMU can track',
@@ -32,7 +32,7 @@ const OBSTACLES: Readonly<Record<Nesting, string | null>> = {
 
 /** Says why nested guests rule the direct path out. Null if they do not. */
 export function* nestingObstacle(): Dialogue<string | null> {
-  return OBSTACLES[yield* readNesting()];
+  return DIRECT_PATH_OBSTACLES[yield* readNesting()];
 }
 
 /**
@@ -41,18 +41,18 @@ export function* nestingObstacle(): Dialogue<string | null> {
  */
 export function* checkNestingAtStart(vm: string): Dialogue<boolean> {
   const nesting = yield* readNesting();
-  const error = errorOf(vm, nesting);
+  const error = errorForNestingUsage(vm, nesting);
   if (error !== null) throw error;
   return nesting === 'unused';
 }
 
 /** Judges a paused VM's answer to `QUERY_NESTING`. Null if the switchover may go on. */
 export function nestingError(vm: string, answer: unknown): DwcpError | null {
-  return errorOf(vm, parseNesting(answer));
+  return errorForNestingUsage(vm, parseNesting(answer));
 }
 
-function errorOf(vm: string, nesting: Nesting): DwcpError | null {
-  const obstacle = OBSTACLES[nesting];
+function errorForNestingUsage(vm: string, nesting: NestedGuestUsage): DwcpError | null {
+  const obstacle = DIRECT_PATH_OBSTACLES[nesting];
   if (obstacle === null) return null;
   const what = `"${vm}" can no longer migrate on the direct path: ${obstacle}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -60,7 +60,7 @@ function errorOf(vm: string, nesting: Nesting): DwcpError | null {
   });
 }
 
-function* readNesting(): Dialogue<Nesting> {
+function* readNesting(): Dialogue<NestedGuestUsage> {
   const accelerator =
     (yield* runIfSupported(command('query-kvm'))) ??
     (yield* runIfSupported(command('query-accelerators')));
@@ -75,9 +75,9 @@ function* readNesting(): Dialogue<Nesting> {
   return 'impossible';
 }
 
-function parseNesting(answer: unknown): Nesting {
+function parseNesting(answer: unknown): NestedGuestUsage {
   const values = listOf(answer).flatMap(({ stats }) =>
-    STATISTICS.map(
+    NESTING_STAT_NAMES.map(
       (statisticName) => listOf(stats).find(({ name }) => name === statisticName)?.['value'],
     ),
   );

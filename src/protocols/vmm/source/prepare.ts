@@ -10,9 +10,9 @@ import { commandsToPrepare, type MigrationFeatures, throttleMigration } from '..
 import {
   isMigrationOver,
   type MigrationInfo,
-  migrationInfo,
+  parseMigrationInfo,
   refusalOfRunState,
-  statusOf,
+  runStateOf,
 } from '../status.ts';
 
 /**
@@ -20,7 +20,7 @@ import {
  * limit, and would use all of a generous one. This low limit keeps QEMU copying until dwcp, which
  * knows the link's rates, pauses the VM.
  */
-export const STREAM_LIMIT_MS = 5;
+export const STREAM_DOWNTIME_LIMIT_MS = 5;
 /**
  * QEMU's `downtime-limit` when dwcp copies the shared RAM itself. QEMU then sends only unshared
  * memory, such as video RAM.
@@ -35,13 +35,13 @@ export function refuseOtherMigration(vm: string, info: MigrationInfo): void {
   });
 }
 
-export function* checkRunState(vm: string): Dialogue<void> {
-  const refusal = refusalOfRunState(vm, statusOf(yield* runCommand('query-status')));
+export function* checkMigratableRunState(vm: string): Dialogue<void> {
+  const refusal = refusalOfRunState(vm, runStateOf(yield* runCommand('query-status')));
   if (refusal !== null) throw refusal;
 }
 
 export function* checkNoMigration(vm: string): Dialogue<void> {
-  refuseOtherMigration(vm, migrationInfo(yield* runCommand('query-migrate')));
+  refuseOtherMigration(vm, parseMigrationInfo(yield* runCommand('query-migrate')));
 }
 
 export function* prepareStream(
@@ -52,7 +52,7 @@ export function* prepareStream(
     // Turn off QEMU's own bandwidth limit. dwcp's rate limit and flow control already slow QEMU
     // down, and a second limit would only mask them.
     'max-bandwidth': 0,
-    'downtime-limit': STREAM_LIMIT_MS,
+    'downtime-limit': STREAM_DOWNTIME_LIMIT_MS,
     ...(features.mayPostcopy ? { 'max-postcopy-bandwidth': 0 } : {}),
   });
   yield* runCommands(...commandsToPrepare(currentSettings, 'source', features), limits);

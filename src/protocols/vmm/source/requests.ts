@@ -5,7 +5,7 @@
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { PauseCause, QmpEvent } from '../../../ports/vmm/process.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { migrationInfo } from '../status.ts';
+import { parseMigrationInfo } from '../status.ts';
 
 /**
  * The methods of `OutgoingMigration` that are passed as requests to the state machine that drives
@@ -67,7 +67,7 @@ export function migrationStatus({ name, data }: QmpEvent): string | null {
  * the outcome of a `query-migrate`.
  */
 export function qemuMigrationFailedError(status: string, query: Outcome<unknown>): DwcpError {
-  const why = query.ok ? (migrationInfo(query.value).errorText ?? 'no reason given') : '';
+  const why = query.ok ? (parseMigrationInfo(query.value).errorText ?? 'no reason given') : '';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU's migration ${status}: ${why}`, {
     hint: 'Check the log of the agent on the destination, then migrate again.',
   });

@@ -38,7 +38,7 @@ const LIFT_THROTTLE: Effects = [{ type: 'cancelTimer', tag: 'renewal' }, { type:
 
 export class VcpuThrottle {
   readonly #phases = new Phases<Phase>('the throttle', TRANSITIONS, 'off');
-  #threads: readonly number[] = [];
+  #vcpuThreadIds: readonly number[] = [];
   #percent = 0;
 
   set(percent: number): Effects {
@@ -57,7 +57,7 @@ export class VcpuThrottle {
     }
     // Without KVM, several vCPUs may share a thread.
     const threads = listOf(outcome.value).flatMap((cpu) => numberOf(cpu['thread-id']) ?? []);
-    this.#threads = [...new Set(threads)];
+    this.#vcpuThreadIds = [...new Set(threads)];
     return threads.length > 0 ? this.#apply() : this.#fail(noVcpuThreadsError());
   }
 
@@ -79,7 +79,7 @@ export class VcpuThrottle {
   }
 
   #throttle(tag: ThrottleTag): ThrottleEffect {
-    return { type: 'throttle', tag, threads: this.#threads, percent: this.#percent };
+    return { type: 'throttle', tag, threads: this.#vcpuThreadIds, percent: this.#percent };
   }
 
   #fail(error: DwcpError): Effects {

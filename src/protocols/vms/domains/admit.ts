@@ -1,10 +1,10 @@
 /** Answers libvirt's hook. Success lets the domain start. It never calls libvirt, which is waiting. */
 
-import type { HookQuestion } from '../../../ports/domains.ts';
+import type { DomainStartQuery } from '../../../ports/domains.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type HookFacts, hookVerdict, isPreparedHere } from '../../libvirt/hook.ts';
-import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
-import { refusalOfHost } from '../boot.ts';
+import { type HookFacts, hookVerdict, isPreparedDestination } from '../../libvirt/hook.ts';
+import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
+import { hostUnavailableRefusal } from '../boot.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -30,11 +30,11 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 const EXIT_TIMEOUT_MS = 5_000;
 const DEFINITION_WRITES_MAX = 3;
 
-export class Admit extends Procedure<Phase, void> {
-  readonly #question: HookQuestion;
+export class AdmitDomainStart extends Procedure<Phase, void> {
+  readonly #question: DomainStartQuery;
   #definitionWrites = 0;
 
-  constructor(question: HookQuestion, knowledge: HostKnowledge) {
+  constructor(question: DomainStartQuery, knowledge: HostKnowledge) {
     super(question.name, knowledge, TRANSITIONS);
     this.#question = question;
   }
@@ -50,7 +50,7 @@ export class Admit extends Procedure<Phase, void> {
       case 'new':
         // An applied `prepare` is the quorum's word already, and the QEMU that it lets in cannot
         // run before the commit.
-        if (isPreparedHere(this.#question, { self, entry: log().get(this.vm) })) {
+        if (isPreparedDestination(this.#question, { self, ownership: log().get(this.vm) })) {
           return this.succeed();
         }
         return this.enter('catchingUp', { type: 'catchUp' });
@@ -78,13 +78,19 @@ export class Admit extends Procedure<Phase, void> {
     }
     const home = homeOf(spec, log().histories.get(vm));
     const isStarting = this.knowledge.domains.isStarting(vm);
-    const facts: HookFacts = { self, vm, entry: log().get(vm), home, isStarting };
+    const facts: HookFacts = {
+      self,
+      vm,
+      ownership: log().get(vm),
+      definitionHost: home,
+      isAgentStartingIt: isStarting,
+    };
     const verdict = hookVerdict(this.#question, facts);
     if (verdict.type === 'allow') return this.succeed();
     if (verdict.type === 'refuse') return this.fail(verdict.error);
-    const unconfirmed = refusalOfUnconfirmed(vm, log());
-    if (unconfirmed !== null) return this.fail(unconfirmed);
-    const hostRefusal = refusalOfHost(this.knowledge);
+    const unconfirmedRefusal = unconfirmedStartError(vm, log());
+    if (unconfirmedRefusal !== null) return this.fail(unconfirmedRefusal);
+    const hostRefusal = hostUnavailableRefusal(this.knowledge);
     if (hostRefusal !== null) return this.fail(hostRefusal);
     if (mayWait && hasProcess(vm)) {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_TIMEOUT_MS });

@@ -6,7 +6,7 @@ import type { DomainOptions, LocalDomain } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
+import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -40,9 +40,9 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 export class AdoptDomain extends Procedure<Phase, void> {
   readonly #options: DomainOptions;
-  #local: LocalDomain | null = null;
+  #localDomain: LocalDomain | null = null;
   /** Of the VM's history before the domain is attached, which the adoption may overrule. */
-  #revision = 0;
+  #historyRevision = 0;
 
   constructor(options: DomainOptions, knowledge: HostKnowledge) {
     super(options.name, knowledge, TRANSITIONS);
@@ -79,9 +79,9 @@ export class AdoptDomain extends Procedure<Phase, void> {
     if (local === null) return this.fail(noSuchDomainError(vm, knowledge.self));
     const refusal = this.#conflict(local);
     if (refusal !== null) return this.fail(refusal);
-    const isSame = local.uuid === this.#local?.uuid;
-    this.#local = local;
-    this.#revision = knowledge.log().histories.get(vm)?.revision ?? 0;
+    const isSame = local.uuid === this.#localDomain?.uuid;
+    this.#localDomain = local;
+    this.#historyRevision = knowledge.log().histories.get(vm)?.revision ?? 0;
     if (!(isGuarded && isSame) && this.knowledge.domains.get(vm) === null) {
       return isGuarded
         ? this.fail(noSuchDomainError(vm, knowledge.self))
@@ -95,24 +95,38 @@ export class AdoptDomain extends Procedure<Phase, void> {
   }
 
   /** A host that misses the adoption would start its own old copy at its next boot. */
-  #guard(answering: readonly string[]): VmEffects<void> {
+  #guard(reachableHosts: readonly string[]): VmEffects<void> {
     const { vm, knowledge } = this;
-    assert(this.#local !== null, 'the domain was found');
+    assert(this.#localDomain !== null, 'the domain was found');
     const hosts = knowledge.log().hosts.list();
-    const absent = hosts.map(({ host }) => host).filter((host) => !answering.includes(host));
-    if (absent.length > 0) return this.fail(hostsUnreachableError(vm, absent));
-    const request = { type: 'guard', vm, uuid: this.#local.uuid, adopter: knowledge.self } as const;
-    return this.enter('guarding', { type: 'askAll', hosts: answering, request, isStrict: true });
+    const unreachableHosts = hosts
+      .map(({ host }) => host)
+      .filter((host) => !reachableHosts.includes(host));
+    if (unreachableHosts.length > 0) return this.fail(hostsUnreachableError(vm, unreachableHosts));
+    const request = {
+      type: 'guard',
+      vm,
+      uuid: this.#localDomain.uuid,
+      adopter: knowledge.self,
+    } as const;
+    return this.enter('guarding', {
+      type: 'askAll',
+      hosts: reachableHosts,
+      request,
+      isStrict: true,
+    });
   }
 
   #conflict({ uuid }: LocalDomain): DwcpError | null {
     const { vm, knowledge } = this;
-    const logged = this.knowledge.domains.get(vm)?.spec;
-    const holder =
-      knowledge.isDefined(vm) && logged?.uuid !== uuid ? vm : this.knowledge.domains.vmOf(uuid);
-    if (holder !== null && logged?.uuid !== uuid) {
-      const what = `cannot adopt "${vm}": the cluster's VM "${holder}" has the same ${holder === vm ? 'name, but not the same UUID' : 'UUID'}`;
-      const hint = `Change it in libvirt, or remove that VM: dwcp vm undefine ${shellQuote(holder)}`;
+    const loggedDefinition = this.knowledge.domains.get(vm)?.spec;
+    const conflictingVm =
+      knowledge.isDefined(vm) && loggedDefinition?.uuid !== uuid
+        ? vm
+        : this.knowledge.domains.vmOf(uuid);
+    if (conflictingVm !== null && loggedDefinition?.uuid !== uuid) {
+      const what = `cannot adopt "${vm}": the cluster's VM "${conflictingVm}" has the same ${conflictingVm === vm ? 'name, but not the same UUID' : 'UUID'}`;
+      const hint = `Change it in libvirt, or remove that VM: dwcp vm undefine ${shellQuote(conflictingVm)}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
     }
     const entry = knowledge.log().get(vm);
@@ -122,8 +136,8 @@ export class AdoptDomain extends Procedure<Phase, void> {
       const hint = `See it with "dwcp status". If it has no process there, free it with: dwcp vm stop ${shellQuote(vm)} --already-off`;
       return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
     }
-    if (logged === undefined || this.#options.disksAreCurrent) return null;
-    if (homeOf(logged, knowledge.log().histories.get(vm)) === knowledge.self) return null;
+    if (loggedDefinition === undefined || this.#options.disksAreCurrent) return null;
+    if (homeOf(loggedDefinition, knowledge.log().histories.get(vm)) === knowledge.self) return null;
     const what = `"${vm}" is managed already, and last ran on another host`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: `If the definition and the disks on ${knowledge.self} are the ones to keep, add --disks-are-current.`,
@@ -131,18 +145,20 @@ export class AdoptDomain extends Procedure<Phase, void> {
   }
 
   #loggedDomain(): LoggedDomain {
-    assert(this.#local !== null, 'the domain was found');
-    const { uuid, xml, isSaved, autostart } = this.#local;
+    assert(this.#localDomain !== null, 'the domain was found');
+    const { uuid, xml, isSaved, autostart } = this.#localDomain;
     const options = this.#options;
-    const before = this.knowledge.domains.get(this.vm);
+    const previousDomain = this.knowledge.domains.get(this.vm);
     const { lastEpoch: epoch = 0 } = this.knowledge.log().histories.get(this.vm) ?? {};
-    const sharedDisks = options.sharedDisks ?? before?.spec.sharedDisks ?? [];
+    const sharedDisks = options.sharedDisks ?? previousDomain?.spec.sharedDisks ?? [];
     const currentAt =
-      before === null || options.disksAreCurrent ? this.#revision : before.spec.currentAt;
+      previousDomain === null || options.disksAreCurrent
+        ? this.#historyRevision
+        : previousDomain.spec.currentAt;
     const host = this.knowledge.self;
     return {
       spec: { kind: 'libvirt', uuid, xml, sharedDisks, host, epoch, isSaved, currentAt },
-      autostart: options.autostart ?? (autostart || before?.autostart === true),
+      autostart: options.autostart ?? (autostart || previousDomain?.autostart === true),
     };
   }
 }
@@ -198,7 +214,7 @@ const RELEASE_TRANSITIONS: ProcedureTransitions<ReleasePhase> = {
 /** Hands a domain back to this host's libvirt, with its autostart. */
 export class ReleaseDomain extends Procedure<ReleasePhase, void> {
   #autostart = false;
-  #removals = 0;
+  #removalAttempts = 0;
 
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, RELEASE_TRANSITIONS);
@@ -206,7 +222,9 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
 
   /** Right after a migration this host updates the definition, which may overtake one removal. */
   protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
-    return this.#removals === 1 ? this.enter('catchingUp', { type: 'catchUp' }) : this.fail(error);
+    return this.#removalAttempts === 1
+      ? this.enter('catchingUp', { type: 'catchUp' })
+      : this.fail(error);
   }
 
   protected advance(phase: ReleasePhase | 'new'): VmEffects<void> {
@@ -221,21 +239,24 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
 
   #remove(): VmEffects<void> {
     const { vm, knowledge } = this;
-    const logged = this.knowledge.domains.get(vm);
+    const loggedDefinition = this.knowledge.domains.get(vm);
     const entry = knowledge.log().get(vm);
-    const host = entry?.owner ?? (logged && homeOf(logged.spec, knowledge.log().histories.get(vm)));
+    const host =
+      entry?.owner ??
+      (loggedDefinition && homeOf(loggedDefinition.spec, knowledge.log().histories.get(vm)));
     if (entry?.migration || this.knowledge.isMigrating(vm)) {
       const hint = 'Wait until the migration has ended, or cancel it.';
       return this.fail(new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is migrating`, { hint }));
     }
-    if (logged === null || host !== knowledge.self) {
+    if (loggedDefinition === null || host !== knowledge.self) {
       const hint = `Release it on ${host ?? 'the host where it last ran'}.`;
       const what = `the domain "${vm}" is not on "${knowledge.self}"`;
       return this.fail(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
     }
     // libvirt would start it at the next boot, although nobody has confirmed its disks.
-    this.#autostart = logged.autostart && refusalOfUnconfirmed(vm, knowledge.log()) === null;
-    this.#removals += 1;
+    this.#autostart =
+      loggedDefinition.autostart && unconfirmedStartError(vm, knowledge.log()) === null;
+    this.#removalAttempts += 1;
     return this.enter('removing', { type: 'putDefinition', spec: null });
   }
 }

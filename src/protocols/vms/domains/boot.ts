@@ -3,12 +3,12 @@ import type { DomainSpec } from '../../../ports/domains.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { localFiles, writtenFiles } from '../../libvirt/definition.ts';
+import { unsharedWritableFiles, writtenFiles } from '../../libvirt/definition.ts';
 import { homeOf } from './knowledge.ts';
 
 /** The only host on which the domain can boot; null if all that it writes to is shared. */
-export function boundHost(spec: DomainSpec, history: VmHistory | null): string | null {
-  if (!spec.isSaved && localFiles(spec).length === 0) return null;
+export function onlyBootableHost(spec: DomainSpec, history: VmHistory | null): string | null {
+  if (!spec.isSaved && unsharedWritableFiles(spec).length === 0) return null;
   return homeOf(spec, history) ?? spec.host;
 }
 
@@ -21,7 +21,7 @@ export function refusalToBoot(
 ): DwcpError | null {
   const home = homeOf(spec, history);
   if (spec.isReplaced) return replacedDomainError(vm, home ?? spec.host);
-  const [local] = spec.isSaved ? ['its saved memory'] : localFiles(spec);
+  const [local] = spec.isSaved ? ['its saved memory'] : unsharedWritableFiles(spec);
   if (local !== undefined && home !== host) {
     const place = home === null ? 'the host where it last ran' : `"${home}"`;
     return staleDomainError(vm, `"${vm}" has ${local} on ${place}, not on "${host}"`);
@@ -32,11 +32,11 @@ export function refusalToBoot(
   }
   const files = writtenFiles(spec);
   for (const { file, formerFiles } of history.images) {
-    const outdated = files.find((each) => formerFiles.includes(each));
-    if (outdated === undefined || files.includes(file)) continue;
+    const outdatedFile = files.find((each) => formerFiles.includes(each));
+    if (outdatedFile === undefined || files.includes(file)) continue;
     return staleDomainError(
       vm,
-      `"${vm}" last wrote to ${file}, but its definition names ${outdated}`,
+      `"${vm}" last wrote to ${file}, but its definition names ${outdatedFile}`,
     );
   }
   return null;

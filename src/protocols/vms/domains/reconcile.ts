@@ -9,7 +9,7 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { withPersistentTpmXml } from '../../libvirt/definition.ts';
-import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
+import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -32,11 +32,11 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 };
 
 /** Enough for each kind of fix once. What is left waits for the next run. */
-const FIXES_MAX = 5;
+const FIXES_PER_RUN_MAX = 5;
 
-export class Reconcile extends Procedure<Phase, void> {
+export class ReconcileDomain extends Procedure<Phase, void> {
   #hasCaughtUp = false;
-  #fixes = 0;
+  #appliedFixCount = 0;
 
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
@@ -47,11 +47,13 @@ export class Reconcile extends Procedure<Phase, void> {
    * this run to learn of saved memory or an edit, so it reads again.
    */
   protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
-    return this.#fixes < FIXES_MAX ? this.advance('fixing', { type: 'done' }) : this.fail(error);
+    return this.#appliedFixCount < FIXES_PER_RUN_MAX
+      ? this.advance('fixing', { type: 'done' })
+      : this.fail(error);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
-    if (this.#isMigrating() || this.#fixes === FIXES_MAX) return this.succeed();
+    if (this.#isMigrating() || this.#appliedFixCount === FIXES_PER_RUN_MAX) return this.succeed();
     if (phase !== 'reading') return this.enter('reading', { type: 'readDomain' });
     assert(input.type === 'domainRead', 'a read is answered with the domain');
     const fix = this.#replacementFix(input.domain) ?? (input.domain && this.#fixFor(input.domain));
@@ -61,7 +63,7 @@ export class Reconcile extends Procedure<Phase, void> {
       return this.enter('catchingUp', { type: 'catchUp' });
     }
     if (fix instanceof DwcpError) return this.fail(fix);
-    this.#fixes += 1;
+    this.#appliedFixCount += 1;
     return this.enter('fixing', fix);
   }
 
@@ -83,8 +85,8 @@ export class Reconcile extends Procedure<Phase, void> {
     // A stopped libvirt lists no domains, which does not mean that they are gone.
     if (!knowledge.domains.hasLibvirt()) return null;
     const isReplaced = local !== null && local.uuid !== logged.spec.uuid;
-    const isLogged = isReplaced === (logged.spec.isReplaced ?? false);
-    if (isLogged || !trustsPeers(knowledge))
+    const isLogUpToDate = isReplaced === (logged.spec.isReplaced ?? false);
+    if (isLogUpToDate || !trustsPeers(knowledge))
       return isReplaced ? replacedDomainError(vm, knowledge.self) : null;
     return { type: 'putDomain', domain: { ...logged, spec: { ...logged.spec, isReplaced } } };
   }
@@ -95,7 +97,7 @@ export class Reconcile extends Procedure<Phase, void> {
     const logged = this.knowledge.domains.get(vm);
     if (logged?.spec.uuid !== local.uuid || this.knowledge.domains.isStarting(vm)) return null;
     // The log may be wrong about where this domain belongs.
-    if (refusalOfUnconfirmed(vm, knowledge.log()) !== null) return null;
+    if (unconfirmedStartError(vm, knowledge.log()) !== null) return null;
     const { spec } = logged;
     const history = knowledge.log().histories.get(vm);
     const home = homeOf(spec, history);
@@ -114,13 +116,14 @@ export class Reconcile extends Procedure<Phase, void> {
     if (xml !== local.xml) return { type: 'defineDomain', xml };
     const { isSaved } = local;
     const autostart = logged.autostart || local.autostart;
-    const isPlaced = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
-    const isSame = xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
-    if (!isSame && !trustsPeers(knowledge)) return definitionNotSyncedError(vm);
+    const isHomeLogged = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
+    const isDefinitionUnchanged =
+      xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
+    if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return definitionNotSyncedError(vm);
     const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
     const hasSameOverlays =
       JSON.stringify(unusedOverlays) === JSON.stringify(spec.unusedOverlays ?? []);
-    if (!(isPlaced && isSame && hasSameOverlays) && trustsPeers(knowledge)) {
+    if (!(isHomeLogged && isDefinitionUnchanged && hasSameOverlays) && trustsPeers(knowledge)) {
       const epoch = history?.lastEpoch ?? 0;
       const current = { ...spec, xml, isSaved, unusedOverlays, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };

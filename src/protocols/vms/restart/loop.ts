@@ -37,10 +37,10 @@ export type LoopEffect =
   | { readonly type: 'giveUp'; readonly vm: string; readonly epoch: number }
   | { readonly type: 'waits'; readonly vm: string; readonly error: DwcpError };
 
-interface Attempts {
+interface RestartAttempts {
   readonly end: RunEnd;
   dueUs: number;
-  pauseUs: number;
+  backoffUs: number;
   /** The hosts that could not boot the VM in this round. */
   failedOn: readonly string[];
 }
@@ -49,23 +49,23 @@ type Phase = 'meeting' | 'idle' | 'trying';
 
 const TRANSITIONS: Transitions<Phase> = { meeting: ['idle'], idle: ['trying'], trying: ['idle'] };
 
-export const CRASHES_MAX = 5;
+export const CRASHES_PER_WINDOW_MAX = 5;
 const CRASH_WINDOW_US = 600_000_000;
-const PAUSE_US = 1_000_000;
-const PAUSE_MAX_US = 30_000_000;
-const MOUNT_PAUSE_MAX_US = 5_000_000;
-const PEER_DISCOVERY_US = 15_000_000;
+const INITIAL_BACKOFF_US = 1_000_000;
+const BACKOFF_MAX_US = 30_000_000;
+const MOUNT_BACKOFF_MAX_US = 5_000_000;
+const PEER_DISCOVERY_WAIT_US = 15_000_000;
 
 export class RestartLoop {
   readonly #knowledge: HostKnowledge;
   readonly #startedUs: number;
   readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'meeting');
-  readonly #attempts = new Map<string, Attempts>();
+  readonly #attempts = new Map<string, RestartAttempts>();
   readonly #obstacles = new Map<string, DwcpError>();
   /** The VM whose turn it is. */
-  #current: string | null = null;
+  #currentVm: string | null = null;
   readonly #slowVms = new Set<string>();
-  #crashes: { readonly vm: string; readonly epoch: number; readonly atUs: number }[] = [];
+  #recentCrashes: { readonly vm: string; readonly epoch: number; readonly atUs: number }[] = [];
 
   constructor(knowledge: HostKnowledge, nowUs: number) {
     this.#knowledge = knowledge;
@@ -92,8 +92,11 @@ export class RestartLoop {
    */
   #hasDiscoveredPeers(nowUs: number): boolean {
     const { self, log, isLinked } = this.#knowledge;
-    const isMet = ({ host }: { readonly host: string }): boolean => host === self || isLinked(host);
-    return nowUs - this.#startedUs >= PEER_DISCOVERY_US || log().hosts.list().every(isMet);
+    const isSelfOrLinked = ({ host }: { readonly host: string }): boolean =>
+      host === self || isLinked(host);
+    return (
+      nowUs - this.#startedUs >= PEER_DISCOVERY_WAIT_US || log().hosts.list().every(isSelfOrLinked)
+    );
   }
 
   #review(nowUs: number): readonly LoopEffect[] {
@@ -119,29 +122,31 @@ export class RestartLoop {
     if (end === null || end.host === knowledge.self) return end;
     const isOrphan = dead.includes(end.host) || !knowledge.log().hosts.has(end.host);
     // A VM that a dead host still owns needs fencing first.
-    const isFree = !dead.includes(knowledge.log().get(vm)?.owner ?? '');
-    const leads = knowledge.group().leader === knowledge.self;
-    return isOrphan && isFree && leads && mayRestartElsewhere(vm, knowledge) ? end : null;
+    const hasNoDeadOwner = !dead.includes(knowledge.log().get(vm)?.owner ?? '');
+    const isLeader = knowledge.group().leader === knowledge.self;
+    return isOrphan && hasNoDeadOwner && isLeader && mayRestartElsewhere(vm, knowledge)
+      ? end
+      : null;
   }
 
   #schedule(vm: string, end: RunEnd, nowUs: number): readonly LoopEffect[] {
     const { epoch, ending, host } = end;
     const isOwnCrash = ending === 'crashed' && host === this.#knowledge.self;
     const crashes = isOwnCrash ? this.#countCrash(vm, epoch, nowUs) : 0;
-    if (crashes >= CRASHES_MAX) {
-      this.#crashes = this.#crashes.filter((crash) => crash.vm !== vm);
+    if (crashes >= CRASHES_PER_WINDOW_MAX) {
+      this.#recentCrashes = this.#recentCrashes.filter((crash) => crash.vm !== vm);
       return [{ type: 'giveUp', vm, epoch }];
     }
-    const dueUs = nowUs + (crashes === 0 ? 0 : PAUSE_US * 2 ** (crashes - 1));
-    this.#attempts.set(vm, { end, dueUs, pauseUs: PAUSE_US, failedOn: [] });
+    const dueUs = nowUs + (crashes === 0 ? 0 : INITIAL_BACKOFF_US * 2 ** (crashes - 1));
+    this.#attempts.set(vm, { end, dueUs, backoffUs: INITIAL_BACKOFF_US, failedOn: [] });
     return [];
   }
 
   #countCrash(vm: string, epoch: number, nowUs: number): number {
-    const recent = this.#crashes.filter(({ atUs }) => nowUs - atUs < CRASH_WINDOW_US);
+    const recent = this.#recentCrashes.filter(({ atUs }) => nowUs - atUs < CRASH_WINDOW_US);
     const isNew = !recent.some((crash) => crash.vm === vm && crash.epoch === epoch);
-    this.#crashes = isNew ? [...recent, { vm, epoch, atUs: nowUs }] : recent;
-    return this.#crashes.filter((crash) => crash.vm === vm).length;
+    this.#recentCrashes = isNew ? [...recent, { vm, epoch, atUs: nowUs }] : recent;
+    return this.#recentCrashes.filter((crash) => crash.vm === vm).length;
   }
 
   #next(nowUs: number): readonly LoopEffect[] {
@@ -150,20 +155,21 @@ export class RestartLoop {
     // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
     const [first] = [...this.#attempts]
       .filter(
-        ([vm, { dueUs }]) => dueUs <= nowUs && !knowledge.isOpening(vm) && !this.#slowVms.has(vm),
+        ([vm, { dueUs }]) =>
+          dueUs <= nowUs && !knowledge.isStartingOrAdopting(vm) && !this.#slowVms.has(vm),
       )
       .sort(([, a], [, b]) => a.dueUs - b.dueUs);
     if (first === undefined) return [];
     const [vm, { end, failedOn }] = first;
     this.#phases.enter('trying');
-    this.#current = vm;
+    this.#currentVm = vm;
     const staysHere =
       end.host === knowledge.self && (failedOn.length === 0 || !mayRestartElsewhere(vm, knowledge));
     return [staysHere ? { type: 'restartHere', vm } : { type: 'restartElsewhere', vm, failedOn }];
   }
 
   #skipSlowVm(vm: string): void {
-    if (!this.#phases.is('trying') || vm !== this.#current) return;
+    if (!this.#phases.is('trying') || vm !== this.#currentVm) return;
     this.#slowVms.add(vm);
     this.#phases.enter('idle');
   }
@@ -177,9 +183,10 @@ export class RestartLoop {
       host === null || error === null ? [] : [...new Set([...attempts.failedOn, host])];
     // That every host has had its turn says less than the last host's failure.
     if (isRoundOver) return [];
-    const pauseMaxUs = error?.code === 'ERR_DWCP_NOT_MOUNTED' ? MOUNT_PAUSE_MAX_US : PAUSE_MAX_US;
-    attempts.pauseUs = Math.min(pauseMaxUs, 2 * attempts.pauseUs);
-    attempts.dueUs = Math.max(attempts.dueUs, nowUs + attempts.pauseUs);
+    const backoffMaxUs =
+      error?.code === 'ERR_DWCP_NOT_MOUNTED' ? MOUNT_BACKOFF_MAX_US : BACKOFF_MAX_US;
+    attempts.backoffUs = Math.min(backoffMaxUs, 2 * attempts.backoffUs);
+    attempts.dueUs = Math.max(attempts.dueUs, nowUs + attempts.backoffUs);
     if (error === null || error.message === this.#obstacles.get(vm)?.message) return [];
     this.#obstacles.set(vm, error);
     return [{ type: 'waits', vm, error }];

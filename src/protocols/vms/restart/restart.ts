@@ -2,7 +2,7 @@
  * Restarts a VM on this host, if it should run and nobody has stopped it meanwhile. It is an ordinary
  * boot, so the VM gets a new ownership epoch from the log before its process starts.
  */
-import { bootAction, refusalOfHost, restartNoLongerWantedError } from '../boot.ts';
+import { bootAction, hostUnavailableRefusal, restartNoLongerWantedError } from '../boot.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -32,7 +32,7 @@ export class Restart extends Procedure<Phase, void> {
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
         if (!isRestartWanted(vm, knowledge)) return this.fail(restartNoLongerWantedError(vm));
-        const hostRefusal = refusalOfHost(knowledge);
+        const hostRefusal = hostUnavailableRefusal(knowledge);
         if (hostRefusal !== null) return this.fail(hostRefusal);
         const spec = knowledge.bootSpec(vm, knowledge.self);
         if (!spec.ok) return this.fail(spec.error);

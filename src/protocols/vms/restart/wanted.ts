@@ -1,16 +1,16 @@
 /** Which VMs should run and do not, and which of those dwcp may start by itself. */
 
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
-import type { Ending, RunEnd } from '../../../ports/ownership/wanted.ts';
+import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { WaitingVm } from '../../../ports/vms.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { isCurrent, supersedes } from '../../ownership/wanted.ts';
+import { isRunEndCurrent, supersedesRunEnd } from '../../ownership/wanted.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
 /** After any other ending, only autostart starts the VM again, at its host's next boot. */
-const RESTARTABLE_ENDINGS: ReadonlySet<Ending> = new Set(['fenced', 'hostDown', 'crashed']);
+const RESTARTABLE_ENDINGS: ReadonlySet<RunEnding> = new Set(['fenced', 'hostDown', 'crashed']);
 
-const CAUSES: Readonly<Partial<Record<Ending, string>>> = {
+const PHRASE_BY_ENDING: Readonly<Partial<Record<RunEnding, string>>> = {
   fenced: 'it is failing over to',
   hostDown: 'it went down with',
   unexplained: 'it shut down or crashed on',
@@ -19,25 +19,25 @@ const CAUSES: Readonly<Partial<Record<Ending, string>>> = {
 };
 
 /** How the VM's last run ended. Null if it has run since. */
-export function lastRunEnd(vm: string, { log, pendingEnds }: HostKnowledge): RunEnd | null {
-  const logged = log().wanted.ends.get(vm) ?? null;
-  const pendingEnd = pendingEnds().get(vm);
+export function lastRunEnd(vm: string, { log, unloggedRunEnds }: HostKnowledge): RunEnd | null {
+  const logged = log().wantedStates.ends.get(vm) ?? null;
+  const pendingEnd = unloggedRunEnds().get(vm);
   return pendingEnd &&
-    isCurrent(pendingEnd, log().histories.get(vm)) &&
-    supersedes(pendingEnd, logged)
+    isRunEndCurrent(pendingEnd, log().histories.get(vm)) &&
+    supersedesRunEnd(pendingEnd, logged)
     ? pendingEnd
     : logged;
 }
 
 /** Whether an operator has stopped the VM's present run, which its host has not unregistered. */
 export function isStopping(vm: string, { log }: HostKnowledge): boolean {
-  const end = log().wanted.ends.get(vm);
+  const end = log().wantedStates.ends.get(vm);
   const entry = log().get(vm);
   return end?.ending === 'stopped' && (end.epoch === entry?.epoch || entry?.by.type === 'claimed');
 }
 
-export function endedVms({ log, pendingEnds }: HostKnowledge): readonly string[] {
-  return [...new Set([...log().wanted.ends.keys(), ...pendingEnds().keys()])];
+export function endedVms({ log, unloggedRunEnds }: HostKnowledge): readonly string[] {
+  return [...new Set([...log().wantedStates.ends.keys(), ...unloggedRunEnds().keys()])];
 }
 
 export function isRestartWanted(vm: string, knowledge: HostKnowledge): boolean {
@@ -50,7 +50,7 @@ export function isRestartWanted(vm: string, knowledge: HostKnowledge): boolean {
 
 /** Whether any host may restart the VM. Others learn that it should run only from the log. */
 export function mayRestartElsewhere(vm: string, knowledge: HostKnowledge): boolean {
-  const logged = knowledge.log().wanted.ends.get(vm);
+  const logged = knowledge.log().wantedStates.ends.get(vm);
   return (
     logged !== undefined &&
     RESTARTABLE_ENDINGS.has(logged.ending) &&
@@ -60,7 +60,7 @@ export function mayRestartElsewhere(vm: string, knowledge: HostKnowledge): boole
 }
 
 /** Whether the VM has ended, but `dwcp vm stop` would still change its wanted state. */
-export function awaitsStop(vm: string, knowledge: HostKnowledge): boolean {
+export function wouldStopChangeState(vm: string, knowledge: HostKnowledge): boolean {
   const ending = lastRunEnd(vm, knowledge)?.ending ?? 'stopped';
   return ending === 'shutDown'
     ? knowledge.hasAutostart(vm)
@@ -68,7 +68,7 @@ export function awaitsStop(vm: string, knowledge: HostKnowledge): boolean {
 }
 
 /** `ownObstacles` are why this host's restarts failed, which the log has later and shortened. */
-export function waitingVms(
+export function vmsAwaitingRestart(
   knowledge: HostKnowledge,
   ownObstacles: ReadonlyMap<string, Error>,
 ): readonly WaitingVm[] {
@@ -77,7 +77,7 @@ export function waitingVms(
   const vms = new Set([...endedVms(knowledge), ...log.list().map(({ vm }) => vm)]);
   return [...vms].sort().flatMap((vm) => {
     if (!knowledge.isDefined(vm) || knowledge.hasProcess(vm)) return [];
-    const obstacle = ownObstacles.get(vm)?.message ?? log.wanted.obstacles.get(vm) ?? null;
+    const obstacle = ownObstacles.get(vm)?.message ?? log.wantedStates.obstacles.get(vm) ?? null;
     const waitsFor = describeWhyOff(vm, obstacle, dead, knowledge);
     return waitsFor === null ? [] : { vm, waitsFor };
   });
@@ -95,12 +95,12 @@ function describeWhyOff(
   if (end?.ending === 'stopped') return null;
   if (obstacle !== null && (end !== null || dead.has(entry?.owner ?? ''))) return obstacle;
   if (end === null) return entry && describeWhyNeverRan(entry, knowledge);
-  const cause = CAUSES[end.ending];
+  const cause = PHRASE_BY_ENDING[end.ending];
   if (cause === undefined) return null;
-  const isCovered =
+  const willBeRestarted =
     RESTARTABLE_ENDINGS.has(end.ending) &&
     (knowledge.hasAutostart(vm) || knowledge.canFailOver(vm));
-  const next = isCovered
+  const next = willBeRestarted
     ? 'a restart follows'
     : `run "${start}", or "dwcp vm stop" to leave it off`;
   return `${cause} ${end.host}; ${next}`;
@@ -121,8 +121,8 @@ function describeWhyNeverRan(
 }
 
 /** Warns of each VM on this host whose guest has not obeyed `vm stop`. */
-export function unfinishedStops(knowledge: HostKnowledge): readonly string[] {
-  return [...knowledge.log().wanted.ends.keys()]
+export function unfinishedStopWarnings(knowledge: HostKnowledge): readonly string[] {
+  return [...knowledge.log().wantedStates.ends.keys()]
     .filter((vm) => knowledge.hasProcess(vm) && isStopping(vm, knowledge))
     .map(
       (vm) =>

@@ -20,7 +20,7 @@ import {
 
 export const SECTOR_BYTES = 512;
 export const BATCH_HEADER_BYTES = 64;
-const MAGIC = 0x42574344;
+const BATCH_MAGIC = 0x42574344;
 
 export interface BatchHeader {
   /** The batch's sequence number, which continues across segments. */
@@ -49,11 +49,11 @@ export interface Batch {
  * The checksum seed for a file position, so that bytes written to the wrong position fail their
  * check.
  */
-function seedOf(segment: number, offset: number): number {
+function crcSeedOf(segment: number, offset: number): number {
   return (Math.imul(segment, 0x9e3779b1) ^ offset) >>> 0;
 }
 
-export function sectorEnd(offset: number): number {
+export function roundUpToSector(offset: number): number {
   return Math.ceil(offset / SECTOR_BYTES) * SECTOR_BYTES;
 }
 
@@ -67,13 +67,13 @@ export function writeBatch(
   fileBytesFor: (end: number) => number,
 ): Pick<Batch, 'end'> & { readonly fileBytes: number } {
   to.zeros(BATCH_HEADER_BYTES);
-  for (const record of records) writeRecord(to, record, seedOf(segment, offset + to.length));
+  for (const record of records) writeRecord(to, record, crcSeedOf(segment, offset + to.length));
   const bodyBytes = to.length - BATCH_HEADER_BYTES;
-  to.zeros(sectorEnd(to.length) - to.length);
+  to.zeros(roundUpToSector(to.length) - to.length);
   const end = offset + to.length;
   const fileBytes = fileBytesFor(end);
   const head = new ByteWriter(BATCH_HEADER_BYTES);
-  head.u32(MAGIC);
+  head.u32(BATCH_MAGIC);
   head.u32(0);
   head.u64(header.sequence);
   head.u64(offset);
@@ -82,7 +82,7 @@ export function writeBatch(
   writePosition(head, header.last);
   head.u64(header.commit);
   head.u64(fileBytes);
-  head.putU32(4, crc32c(head.written, 8, BATCH_HEADER_BYTES, seedOf(segment, offset)));
+  head.putU32(4, crc32c(head.written, 8, BATCH_HEADER_BYTES, crcSeedOf(segment, offset)));
   to.written.set(head.written);
   return { end, fileBytes };
 }
@@ -93,10 +93,15 @@ export function readBatchHeader(
   offset: number,
 ): BatchHeader | null {
   const from = new ByteReader(bytes, offset, offset + BATCH_HEADER_BYTES);
-  if (from.left < BATCH_HEADER_BYTES || from.u32() !== MAGIC) return null;
+  if (from.left < BATCH_HEADER_BYTES || from.u32() !== BATCH_MAGIC) return null;
   const crc = from.u32();
-  const sum = crc32c(bytes, offset + 8, offset + BATCH_HEADER_BYTES, seedOf(segment, offset));
-  if (sum !== crc) return null;
+  const computedCrc = crc32c(
+    bytes,
+    offset + 8,
+    offset + BATCH_HEADER_BYTES,
+    crcSeedOf(segment, offset),
+  );
+  if (computedCrc !== crc) return null;
   const header: BatchHeader = {
     sequence: from.u64(),
     syncedEnd: from.u64(),
@@ -111,7 +116,7 @@ export function readBatchHeader(
 
 /** The offset at which the batch ends according to its header. */
 export function batchEnd(offset: number, { bodyBytes }: BatchHeader): number {
-  return sectorEnd(offset + BATCH_HEADER_BYTES + bodyBytes);
+  return roundUpToSector(offset + BATCH_HEADER_BYTES + bodyBytes);
 }
 
 /** The records of a batch, or the offset of the first damaged record. */
@@ -125,7 +130,7 @@ export function readBatchRecords(
   const records: LogRecord[] = [];
   let at = offset + BATCH_HEADER_BYTES;
   for (let count = 0; count < header.records; count += 1) {
-    const read = end > bytes.length ? null : readRecord(bytes, at, end, seedOf(segment, at));
+    const read = end > bytes.length ? null : readRecord(bytes, at, end, crcSeedOf(segment, at));
     if (read === null) return { damagedAt: at };
     records.push(read.record);
     at = read.end;

@@ -11,8 +11,8 @@ import { crc32c } from '../crc32c.ts';
 import { corruptLogError } from '../log-error.ts';
 
 const FORMAT_VERSION = 1;
-const PREFIX_BYTES = 16;
-const GROUP_BYTES_MAX = 256;
+const HEADER_PREFIX_BYTES = 16;
+const GROUP_NAME_BYTES_MAX = 256;
 
 /** The magic numbers that start each kind of log file. None resembles zeros or plain text. */
 export const MAGIC_SEGMENT = 0x53574344;
@@ -32,7 +32,7 @@ export function writeFileHeader(
   to.text(identity.group);
   to.u64(identity.replica);
   writeBody(to);
-  to.putU32(8, to.length - PREFIX_BYTES);
+  to.putU32(8, to.length - HEADER_PREFIX_BYTES);
   to.putU32(12, headerCrc(to.written));
   return to.written;
 }
@@ -50,13 +50,13 @@ export function readFileHeader(
   file: string,
 ): { readonly body: ByteReader; readonly end: number; readonly crc: number } {
   const prefix = new ByteReader(bytes, at);
-  const isOurs = prefix.u32() === magic;
+  const hasExpectedMagic = prefix.u32() === magic;
   const version = prefix.u32();
   const length = prefix.u32();
   const crc = prefix.u32();
-  const isWhole = isOurs && !prefix.failed && length <= prefix.left;
-  const end = at + PREFIX_BYTES + length;
-  if (!isWhole || headerCrc(bytes.subarray(at, end)) !== crc) {
+  const isHeaderComplete = hasExpectedMagic && !prefix.failed && length <= prefix.left;
+  const end = at + HEADER_PREFIX_BYTES + length;
+  if (!isHeaderComplete || headerCrc(bytes.subarray(at, end)) !== crc) {
     throw corruptLogError(file, at, 'its header is damaged');
   }
   if (version !== FORMAT_VERSION) {
@@ -65,12 +65,12 @@ export function readFileHeader(
       'A newer dwcp wrote this log: run that release, or give this one another data directory.';
     throw new DwcpError('ERR_DWCP_VERSION', message, { hint });
   }
-  const body = new ByteReader(bytes, at + PREFIX_BYTES, end);
-  const group = body.text(GROUP_BYTES_MAX);
+  const body = new ByteReader(bytes, at + HEADER_PREFIX_BYTES, end);
+  const group = body.text(GROUP_NAME_BYTES_MAX);
   const replica = body.u64();
   if (body.failed) throw corruptLogError(file, at, 'its header is damaged');
   if (group !== identity.group || replica !== identity.replica) {
-    const message = `${file}, offset ${at + PREFIX_BYTES}: this cluster state file belongs to another host or cluster: to member ${replica} of "${group}", not to member ${identity.replica} of "${identity.group}"`;
+    const message = `${file}, offset ${at + HEADER_PREFIX_BYTES}: this cluster state file belongs to another host or cluster: to member ${replica} of "${group}", not to member ${identity.replica} of "${identity.group}"`;
     const hint = 'Check the data directory: it must never be used by another host or cluster.';
     throw new DwcpError('ERR_DWCP_STORAGE', message, { hint });
   }
@@ -79,5 +79,5 @@ export function readFileHeader(
 
 /** The CRC of the header without its CRC field. */
 function headerCrc(header: Uint8Array): number {
-  return crc32c(header, PREFIX_BYTES, header.length, crc32c(header, 0, 12));
+  return crc32c(header, HEADER_PREFIX_BYTES, header.length, crc32c(header, 0, 12));
 }

@@ -20,12 +20,12 @@ export type LogRecord =
   | { readonly type: 'snapshot'; readonly snapshot: Snapshot; readonly replacesLog: boolean }
   | { readonly type: 'compact'; readonly through: LogPosition };
 
-const NOOP = 1;
-const COMMAND = 2;
-const CONFIGURATION = 3;
-const OWN_SNAPSHOT = 4;
-const INSTALLED_SNAPSHOT = 5;
-const COMPACT = 6;
+const KIND_NOOP = 1;
+const KIND_COMMAND = 2;
+const KIND_CONFIGURATION = 3;
+const KIND_OWN_SNAPSHOT = 4;
+const KIND_INSTALLED_SNAPSHOT = 5;
+const KIND_COMPACT = 6;
 
 export function writeRecord(to: ByteWriter, record: LogRecord, seed: number): void {
   const from = to.length;
@@ -59,10 +59,10 @@ function writeContent(to: ByteWriter, record: LogRecord): void {
     case 'entry':
       return writeEntry(to, record.entry);
     case 'snapshot':
-      to.u8(record.replacesLog ? INSTALLED_SNAPSHOT : OWN_SNAPSHOT);
+      to.u8(record.replacesLog ? KIND_INSTALLED_SNAPSHOT : KIND_OWN_SNAPSHOT);
       return writeSnapshot(to, record.snapshot);
     case 'compact':
-      to.u8(COMPACT);
+      to.u8(KIND_COMPACT);
       return writePosition(to, record.through);
   }
 }
@@ -70,20 +70,20 @@ function writeContent(to: ByteWriter, record: LogRecord): void {
 function readContent(from: ByteReader): LogRecord | null {
   const kind = from.u8();
   switch (kind) {
-    case NOOP:
-    case COMMAND:
-    case CONFIGURATION: {
+    case KIND_NOOP:
+    case KIND_COMMAND:
+    case KIND_CONFIGURATION: {
       const entry = readEntry(from, kind);
       return entry === null ? null : { type: 'entry', entry };
     }
-    case OWN_SNAPSHOT:
-    case INSTALLED_SNAPSHOT:
+    case KIND_OWN_SNAPSHOT:
+    case KIND_INSTALLED_SNAPSHOT:
       return {
         type: 'snapshot',
         snapshot: readSnapshot(from),
-        replacesLog: kind === INSTALLED_SNAPSHOT,
+        replacesLog: kind === KIND_INSTALLED_SNAPSHOT,
       };
-    case COMPACT:
+    case KIND_COMPACT:
       return { type: 'compact', through: readPosition(from) };
     default:
       return null;
@@ -93,14 +93,14 @@ function readContent(from: ByteReader): LogRecord | null {
 function writeEntry(to: ByteWriter, entry: Entry): void {
   switch (entry.kind) {
     case 'noop':
-      to.u8(NOOP);
+      to.u8(KIND_NOOP);
       return writePosition(to, entry);
     case 'command':
-      to.u8(COMMAND);
+      to.u8(KIND_COMMAND);
       writePosition(to, entry);
       return to.raw(entry.data);
     case 'configuration':
-      to.u8(CONFIGURATION);
+      to.u8(KIND_CONFIGURATION);
       writePosition(to, entry);
       return writeConfiguration(to, entry.configuration);
   }
@@ -109,8 +109,8 @@ function writeEntry(to: ByteWriter, entry: Entry): void {
 function readEntry(from: ByteReader, kind: number): Entry | null {
   const { index, term } = readPosition(from);
   if (index === 0) return null;
-  if (kind === NOOP) return { kind: 'noop', index, term };
-  if (kind === COMMAND) return { kind: 'command', index, term, data: from.raw(from.left) };
+  if (kind === KIND_NOOP) return { kind: 'noop', index, term };
+  if (kind === KIND_COMMAND) return { kind: 'command', index, term, data: from.raw(from.left) };
   return { kind: 'configuration', index, term, configuration: readConfiguration(from) };
 }
 
@@ -161,11 +161,11 @@ function readMembers(from: ByteReader): ReadonlySet<ReplicaId> {
   const count = from.u32();
   if (count * 8 > from.left) from.failed = true;
   const members = new Set<ReplicaId>();
-  let before = 0;
+  let previousId = 0;
   for (let at = 0; at < count && !from.failed; at += 1) {
     const id = from.u64();
-    if (id <= before) from.failed = true;
-    before = id;
+    if (id <= previousId) from.failed = true;
+    previousId = id;
     members.add(id);
   }
   return members;

@@ -10,7 +10,7 @@ import type { Snapshot } from '../../../protocols/raft/types.ts';
 import type { ByteReader } from '../byte-reader.ts';
 import type { ByteWriter } from '../byte-writer.ts';
 import { corruptLogError } from '../log-error.ts';
-import { sectorEnd } from './batch-format.ts';
+import { roundUpToSector } from './batch-format.ts';
 import { MAGIC_SEGMENT, readFileHeader, writeFileHeader } from './file-header.ts';
 import { readPosition, readSnapshot, writePosition, writeSnapshot } from './record-format.ts';
 
@@ -24,14 +24,14 @@ export interface LogSummary {
    * The furthest log position that may have been lost when the end of the log was found damaged.
    * Null once the log has grown past that position again.
    */
-  readonly lostEnd: LogPosition | null;
+  readonly lastLostPosition: LogPosition | null;
 }
 
 export interface SegmentHeader extends LogSummary {
   readonly sequence: number;
   /** The synced length of the previous segment. Later bytes in that file are ignored. */
-  readonly previousEnd: number;
-  readonly nextBatch: number;
+  readonly previousSegmentBytes: number;
+  readonly nextBatchSequence: number;
   /** The file's length at its creation. */
   readonly fileBytes: number;
 }
@@ -43,16 +43,16 @@ export function writeSegmentHeader(
 ): Uint8Array<ArrayBuffer> {
   const bytes = writeFileHeader(MAGIC_SEGMENT, identity, (to) => {
     to.u64(header.sequence);
-    to.u64(header.previousEnd);
-    to.u64(header.nextBatch);
+    to.u64(header.previousSegmentBytes);
+    to.u64(header.nextBatchSequence);
     to.u64(header.fileBytes);
     writePosition(to, header.last);
     to.u64(header.commit);
     writeSnapshot(to, header.snapshot);
-    writeOptional(to, header.compacted);
-    writeOptional(to, header.lostEnd);
+    writeOptionalPosition(to, header.compacted);
+    writeOptionalPosition(to, header.lastLostPosition);
   });
-  const padded = new Uint8Array(sectorEnd(bytes.length));
+  const padded = new Uint8Array(roundUpToSector(bytes.length));
   padded.set(bytes);
   return padded;
 }
@@ -69,25 +69,25 @@ export function readSegmentHeader(
   const { body, end } = readFileHeader(bytes, 0, MAGIC_SEGMENT, identity, file);
   const header: SegmentHeader = {
     sequence: body.u64(),
-    previousEnd: body.u64(),
-    nextBatch: body.u64(),
+    previousSegmentBytes: body.u64(),
+    nextBatchSequence: body.u64(),
     fileBytes: body.u64(),
     last: readPosition(body),
     commit: body.u64(),
     snapshot: readSnapshot(body),
-    compacted: readOptional(body),
-    lostEnd: readOptional(body),
+    compacted: readOptionalPosition(body),
+    lastLostPosition: readOptionalPosition(body),
   };
   if (!body.isDone) throw corruptLogError(file, 0, 'its header is malformed');
-  return { header, end: sectorEnd(end) };
+  return { header, end: roundUpToSector(end) };
 }
 
-function writeOptional(to: ByteWriter, position: LogPosition | null): void {
+function writeOptionalPosition(to: ByteWriter, position: LogPosition | null): void {
   to.u8(position === null ? 0 : 1);
   if (position !== null) writePosition(to, position);
 }
 
-function readOptional(from: ByteReader): LogPosition | null {
+function readOptionalPosition(from: ByteReader): LogPosition | null {
   const kind = from.u8();
   if (kind > 1) from.failed = true;
   return kind === 1 ? readPosition(from) : null;

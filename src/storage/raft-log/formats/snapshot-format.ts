@@ -8,20 +8,20 @@ import { ByteReader } from '../byte-reader.ts';
 import { ByteWriter } from '../byte-writer.ts';
 import { crc32c } from '../crc32c.ts';
 import { corruptLogError } from '../log-error.ts';
-import { SECTOR_BYTES, sectorEnd } from './batch-format.ts';
+import { roundUpToSector, SECTOR_BYTES } from './batch-format.ts';
 import { MAGIC_SNAPSHOT, readFileHeader, writeFileHeader } from './file-header.ts';
 import { readSnapshot, writeSnapshot } from './record-format.ts';
 
 export interface SnapshotLayout {
   readonly snapshot: Snapshot;
   /** The file offset of the count of received bytes, which has a sector of its own. */
-  readonly receivedAt: number;
-  readonly dataAt: number;
+  readonly receivedCountOffset: number;
+  readonly dataOffset: number;
   /**
    * The header's CRC. It seeds the CRC of the count of received bytes, so that a count left from
    * another snapshot fails its check.
    */
-  readonly seed: number;
+  readonly crcSeed: number;
 }
 
 /** Encodes the start of a snapshot file: its header, and a count of 0 received bytes. */
@@ -31,9 +31,9 @@ export function writeSnapshotHeader(
 ): { readonly bytes: Uint8Array; readonly layout: SnapshotLayout } {
   const header = writeFileHeader(MAGIC_SNAPSHOT, identity, (to) => writeSnapshot(to, snapshot));
   const layout = layoutOf(snapshot, header.length, new ByteReader(header, 12).u32());
-  const bytes = new Uint8Array(layout.dataAt);
+  const bytes = new Uint8Array(layout.dataOffset);
   bytes.set(header);
-  bytes.set(writeReceived(layout, 0), layout.receivedAt);
+  bytes.set(encodeReceivedCount(layout, 0), layout.receivedCountOffset);
   return { bytes, layout };
 }
 
@@ -52,11 +52,11 @@ export function readSnapshotHeader(
   return layoutOf(snapshot, end, crc);
 }
 
-export function writeReceived({ seed }: SnapshotLayout, bytes: number): Uint8Array {
+export function encodeReceivedCount({ crcSeed }: SnapshotLayout, bytes: number): Uint8Array {
   const to = new ByteWriter(16);
   to.u32(0);
   to.u64(bytes);
-  to.putU32(0, crc32c(to.written, 4, 12, seed));
+  to.putU32(0, crc32c(to.written, 4, 12, crcSeed));
   return to.written;
 }
 
@@ -64,15 +64,27 @@ export function writeReceived({ seed }: SnapshotLayout, bytes: number): Uint8Arr
  * Reads how many bytes of a partial snapshot were received. Returns 0 if the count is damaged, so
  * that the transfer restarts from the beginning.
  */
-export function readReceived(file: Uint8Array, { seed, receivedAt }: SnapshotLayout): number {
-  const from = new ByteReader(file, receivedAt);
+export function readReceivedCount(
+  file: Uint8Array,
+  { crcSeed, receivedCountOffset }: SnapshotLayout,
+): number {
+  const from = new ByteReader(file, receivedCountOffset);
   const crc = from.u32();
   const bytes = from.u64();
-  if (from.failed || crc32c(file, receivedAt + 4, receivedAt + 12, seed) !== crc) return 0;
+  if (
+    from.failed ||
+    crc32c(file, receivedCountOffset + 4, receivedCountOffset + 12, crcSeed) !== crc
+  )
+    return 0;
   return bytes;
 }
 
 function layoutOf(snapshot: Snapshot, headerBytes: number, seed: number): SnapshotLayout {
-  const receivedAt = sectorEnd(headerBytes);
-  return { snapshot, receivedAt, dataAt: receivedAt + SECTOR_BYTES, seed };
+  const receivedAt = roundUpToSector(headerBytes);
+  return {
+    snapshot,
+    receivedCountOffset: receivedAt,
+    dataOffset: receivedAt + SECTOR_BYTES,
+    crcSeed: seed,
+  };
 }

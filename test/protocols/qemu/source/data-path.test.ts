@@ -5,19 +5,19 @@ import {
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
-  type PreparedFacts,
+  type PreparedDestinationFacts,
 } from '../../../../src/protocols/vmm/source/data-path.ts';
 
 const PLAIN: DataPathFacts = {
-  obstacle: null,
-  isFlagOn: () => true,
+  directPathObstacle: null,
+  isDirectMemoryFlagOn: () => true,
   mayPostcopy: false,
   prepared: null,
 };
-const PREPARED: PreparedFacts = {
+const PREPARED: PreparedDestinationFacts = {
   offer: { path: 'stream', takesPages: true, reason: 'its own reason' },
-  isRaw: false,
-  isLimited: false,
+  sendsUnencodedPages: false,
+  hasBandwidthLimit: false,
   isPlainTcp: false,
   isBaseline: false,
   copiesDisks: false,
@@ -30,18 +30,30 @@ test('each obstacle to the direct (shared RAM) path is reported, and the flag is
   const reason = (facts: Partial<DataPathFacts>): string =>
     chooseDataPath({ ...PLAIN, ...facts }).memory.reason ?? 'direct';
   assert.equal(reason({}), 'direct');
-  assert.equal(reason({ isFlagOn, obstacle: 'private RAM', mayPostcopy: true }), 'private RAM');
-  assert.match(reason({ isFlagOn, mayPostcopy: true }), /post-copy/);
-  assert.match(reason({ isFlagOn: () => false }), /flag direct-memory/);
+  assert.equal(
+    reason({
+      isDirectMemoryFlagOn: isFlagOn,
+      directPathObstacle: 'private RAM',
+      mayPostcopy: true,
+    }),
+    'private RAM',
+  );
+  assert.match(reason({ isDirectMemoryFlagOn: isFlagOn, mayPostcopy: true }), /post-copy/);
+  assert.match(reason({ isDirectMemoryFlagOn: () => false }), /flag direct-memory/);
   assert.equal(reason({ prepared: PREPARED }), 'its own reason');
   const older = { path: 'stream', takesPages: false, reason: null } as const;
   assert.match(reason({ prepared: { ...PREPARED, offer: older } }), /its release is older/);
 });
 
 test("pages are extracted from QEMU's migration stream on every link, unless the stream must stay unmodified", () => {
-  const route = (prepared: Partial<PreparedFacts>, mayPostcopy = false): string =>
+  const route = (prepared: Partial<PreparedDestinationFacts>, mayPostcopy = false): string =>
     chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...PREPARED, ...prepared } }).route;
-  for (const change of [{}, { isRaw: true }, { copiesDisks: true }, { awaitsSwitchover: false }]) {
+  for (const change of [
+    {},
+    { sendsUnencodedPages: true },
+    { copiesDisks: true },
+    { awaitsSwitchover: false },
+  ]) {
     assert.equal(route(change), 'pages');
   }
   assert.equal(route({}, true), 'whole');
@@ -51,11 +63,16 @@ test("pages are extracted from QEMU's migration stream on every link, unless the
 
 test('only a fast, unencrypted link gets a dedicated connection, and other links report why not', () => {
   const offer = { path: 'stream', takesPages: true, reason: null } as const;
-  const fast = { ...PREPARED, offer: { ...offer, ticket: 7 }, isRaw: true, isPlainTcp: true };
-  const choose = (change: Partial<PreparedFacts>, mayPostcopy = false): DataPath =>
+  const fast = {
+    ...PREPARED,
+    offer: { ...offer, ticket: 7 },
+    sendsUnencodedPages: true,
+    isPlainTcp: true,
+  };
+  const choose = (change: Partial<PreparedDestinationFacts>, mayPostcopy = false): DataPath =>
     chooseDataPath({
       ...PLAIN,
-      obstacle: 'private',
+      directPathObstacle: 'private',
       mayPostcopy,
       prepared: { ...fast, ...change },
     });
@@ -69,8 +86,8 @@ test('only a fast, unencrypted link gets a dedicated connection, and other links
     [choose({ copiesDisks: true }), /^private$/],
     [choose({ isBaseline: true }), /^private$/],
     [choose({}, true), /^private$/],
-    [choose({ isRaw: false }), /because the link compresses$/],
-    [choose({ isLimited: true }), /because the link has a bandwidth limit$/],
+    [choose({ sendsUnencodedPages: false }), /because the link compresses$/],
+    [choose({ hasBandwidthLimit: true }), /because the link has a bandwidth limit$/],
     [choose({ awaitsSwitchover: false }), /does not let dwcp time the switchover$/],
     [choose({ offer }), /the destination offers none$/],
     [choose({ previousFailure: 'it broke' }), /^private; it broke$/],

@@ -14,7 +14,11 @@ const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a disc was changed');
 
 function pausing(hasDisks = false, status = 'running'): DirectSourceBench {
   const bench: DirectSourceBench = new Bench(
-    new DirectSource('vm', false, { socketPath: '/out', hasDisks, mayNest: false }),
+    new DirectSource('vm', false, {
+      socketPath: '/out',
+      copiesDisks: hasDisks,
+      mayRunNestedGuest: false,
+    }),
   );
   bench.send({ type: 'stopAndCopy' }).status(status);
   bench.answer(status === 'running' ? 'note moving' : 'note own');
@@ -71,7 +75,11 @@ test('a QEMU that hangs while it pauses fails the switchover', () => {
 
 function throttled(): DirectSourceBench {
   const bench: DirectSourceBench = new Bench(
-    new DirectSource('vm', false, { socketPath: '/out', hasDisks: false, mayNest: false }),
+    new DirectSource('vm', false, {
+      socketPath: '/out',
+      copiesDisks: false,
+      mayRunNestedGuest: false,
+    }),
   );
   const cpus = [{ 'thread-id': 7 }, { 'thread-id': 7 }, { 'thread-id': 'eight' }];
   return bench.send({ type: 'throttle', percent: 25 }).answer('query-cpus-fast', cpus);
@@ -113,7 +121,7 @@ test('no device state is sent after an abort', () => {
 
 test('QEMU is not told to migrate in a run state that is not known to be safe', () => {
   for (const status of ['restore-vm', 'save-vm', 'debug', 'of-a-later-qemu']) {
-    const options = { socketPath: '/out', hasDisks: false, mayNest: false };
+    const options = { socketPath: '/out', copiesDisks: false, mayRunNestedGuest: false };
     const bench: DirectSourceBench = new Bench(new DirectSource('vm', false, options));
     bench.send({ type: 'stopAndCopy' }).status(status).answer('checkUnchanged');
     assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ERR_DWCP_GUEST_STATE']]);

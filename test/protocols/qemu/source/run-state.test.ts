@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { PauseCause } from '../../../../src/ports/vmm/process.ts';
 import {
-  RunState,
   type RunStateInput,
   type RunStateTag,
+  RunStateTracker,
 } from '../../../../src/protocols/qemu/source/run-state.ts';
 import { DwcpError } from '../../../../src/util/errors.ts';
 import { Bench, REFUSAL, TIMEOUT } from './bench.ts';
@@ -12,7 +12,7 @@ import { Bench, REFUSAL, TIMEOUT } from './bench.ts';
 const GONE = new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU is gone');
 
 function reclaiming(cause: PauseCause): Bench<RunStateTag, RunStateInput> {
-  const bench = new Bench<RunStateTag, RunStateInput>(new RunState('vm', cause));
+  const bench = new Bench<RunStateTag, RunStateInput>(new RunStateTracker('vm', cause));
   return bench.send({ type: 'reclaim', cause });
 }
 
@@ -63,14 +63,14 @@ test('resume retries stop when the QEMU process exits, and a detached VM is not 
   const bench = reclaiming('stopped').answer('query-migrate', TIMEOUT);
   bench.send({ type: 'exited', error: GONE }).tick();
   assert.deepEqual([bench.pending, bench.results], [[], ['reclaimed ERR_DWCP_GUEST_FAILED']]);
-  const detached = new RunState('vm', 'stopped');
+  const detached = new RunStateTracker('vm', 'stopped');
   detached.step({ type: 'detached' });
   const types = detached.step({ type: 'reclaim', cause: 'stopped' }).map(({ type }) => type);
   assert.deepEqual(types, ['reclaimed']);
 });
 
 test('a poll corrects the recorded pause cause of a VM found running, except during a migration', () => {
-  const machine = new RunState('vm', 'stopped');
+  const machine = new RunStateTracker('vm', 'stopped');
   const settles = (runs: boolean): boolean =>
     machine.step({ type: 'polled', runs, cause: 'stopped' }).some(({ type }) => type === 'settle');
   assert.deepEqual([settles(false), settles(true)], [false, true]);

@@ -20,7 +20,7 @@ function opened(): Stream {
 }
 
 function measure(bench: Stream): Stream {
-  const measurement = { nowUs: 1_000, waitingBytes: 0 };
+  const measurement = { nowUs: 1_000, undeliveredBytes: 0 };
   return bench.answer('query-migrate').send({ type: 'measured', measurement });
 }
 
@@ -143,7 +143,7 @@ function startsOver(bench: Stream): string | null {
 test('a round over a dedicated connection restarts when the link comes to need the transfer engine', () => {
   const check = (link: object, ackedBytes = 0, networkUs = 0): StreamInput => ({
     type: 'linkChecked',
-    link: { isRaw: true, isLimited: false, ...link },
+    link: { sendsUnencodedPages: true, hasBandwidthLimit: false, ...link },
     sent: { ackedBytes, networkUs },
   });
   const after = (input: StreamInput): string | null =>

@@ -4,7 +4,7 @@
  */
 import { resolve } from 'node:path';
 import { checkImagesCurrent } from '../../../../protocols/vmm/disks/records.ts';
-import { filesOpenIn } from '../../../image-files.ts';
+import { openFdPathsOf } from '../../../image-files.ts';
 import { readCommandLine } from '../../../vmm/command-line.ts';
 import { ImageRecords } from '../../../vmm/disks/images/records.ts';
 import { nodeSettings } from '../../launch/block-nodes.ts';
@@ -29,7 +29,7 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
  * argument names, such as backing files.
  */
 export function refuseStaleProcess(dataDir: string, vm: string, pid: number): void {
-  checkImagesCurrent(ImageRecords.strict(dataDir).checked(vm), filesOpenIn(pid) ?? []);
+  checkImagesCurrent(ImageRecords.strict(dataDir).checked(vm), openFdPathsOf(pid) ?? []);
 }
 
 /**
@@ -38,5 +38,5 @@ export function refuseStaleProcess(dataDir: string, vm: string, pid: number): vo
  * them.
  */
 export function refuseStaleDestination(dataDir: string, pid: number): void {
-  checkImagesCurrent(ImageRecords.strict(dataDir), filesOpenIn(pid) ?? [], ['left']);
+  checkImagesCurrent(ImageRecords.strict(dataDir), openFdPathsOf(pid) ?? [], ['left']);
 }

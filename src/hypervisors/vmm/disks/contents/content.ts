@@ -8,36 +8,36 @@ import { open } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { z } from 'zod';
 import type { FileFingerprint } from '../../../../ports/file-content.ts';
-import { fingerprintOfImage, identityOf, withFile } from '../../../image-files.ts';
+import { fileIdentityOf, fingerprintOfImage, withFile } from '../../../image-files.ts';
 
-const hash = z.string().max(128);
-export const contentSchema: z.ZodType<FileFingerprint> = z.object({
-  samples: hash,
-  stamp: hash.nullable(),
-  digest: hash.nullable(),
+const hashSchema = z.string().max(128);
+export const fileFingerprintSchema: z.ZodType<FileFingerprint> = z.object({
+  samples: hashSchema,
+  stamp: hashSchema.nullable(),
+  digest: hashSchema.nullable(),
 });
 
 /** `unproven`: the samples are equal, and nothing more is known. `unread`: hashing goes on. */
 export type ContentComparison = 'equal' | 'different' | 'missing' | 'unproven' | 'unread';
 
 /** Smaller files are always hashed, which takes a fraction of a second. */
-const SMALL_BYTES = 256 * 2 ** 20;
+const SMALL_FILE_BYTES = 256 * 2 ** 20;
 const CHUNK_BYTES = 2 ** 20;
 /** File times are coarse, so a younger file could change again without getting a new time. */
-const SETTLED_MS = 1_000;
+const SETTLED_FILE_AGE_MS = 1_000;
 /**
  * Nothing shows that a device has changed, so its hash is kept only for a prompt retry, and only if
  * it took so long that somebody may have given up waiting.
  */
-const DEVICE = { slowMs: 10_000, keptMs: 600_000 };
-const DIGESTS_MAX = 256;
+const DEVICE_HASH_TIMING = { slowMs: 10_000, keptMs: 600_000 };
+const CACHE_ENTRIES_MAX = 256;
 
-const digests = new Map<string, { readonly digest: Promise<string>; untilMs: number }>();
+const digestsByVersion = new Map<string, { readonly digest: Promise<string>; untilMs: number }>();
 /** The samples of files, by version. */
 const samplesByVersion = new Map<string, string>();
 
 /** Null if the file cannot be read. A large file is hashed unless it `isShared`, or until `untilMs`. */
-export async function readContent(
+export async function readFileFingerprint(
   file: string,
   isShared: boolean,
   untilMs?: number,
@@ -85,11 +85,11 @@ function differInInodeAtMost(
 }
 
 function hashBeforeDeadline(untilMs: number, hashing: Promise<string>): Promise<string | null> {
-  const waiting = new AbortController();
+  const timerAbort = new AbortController();
   const deadlineTimer = delay(Math.max(0, untilMs - performance.now()), null, {
-    signal: waiting.signal,
+    signal: timerAbort.signal,
   });
-  return Promise.race([hashing, deadlineTimer]).finally(() => waiting.abort());
+  return Promise.race([hashing, deadlineTimer]).finally(() => timerAbort.abort());
 }
 
 interface InspectedFile extends Omit<FileFingerprint, 'digest'> {
@@ -100,48 +100,50 @@ interface InspectedFile extends Omit<FileFingerprint, 'digest'> {
 }
 
 async function inspectFile(file: string): Promise<InspectedFile | null> {
-  const found = await statusOf(file);
+  const found = await freshStatsOf(file);
   if (found === null) return null;
   const { dev, rdev, ino, size, mtimeNs, ctimeNs, ctimeMs } = found;
   // No program can set a file's change time, so a copy never has the same stamp.
   const stamp = `${ino} ${size} ${mtimeNs} ${ctimeNs}`;
   const version = `${dev} ${stamp}`;
-  const isSettled = Math.abs(Date.now() - Number(ctimeMs)) > SETTLED_MS;
+  const isSettled = Math.abs(Date.now() - Number(ctimeMs)) > SETTLED_FILE_AGE_MS;
   const samples = samplesByVersion.get(version) ?? (await fingerprintOfImage(file));
   if (samples === null) return null;
   if (found.isBlockDevice())
     return { samples, stamp: null, version: `${rdev} ${samples}`, isSmall: false, isSettled: true };
-  if (samplesByVersion.size >= DIGESTS_MAX) samplesByVersion.clear();
+  if (samplesByVersion.size >= CACHE_ENTRIES_MAX) samplesByVersion.clear();
   if (isSettled) samplesByVersion.set(version, samples);
-  return { samples, stamp, version, isSmall: size <= SMALL_BYTES, isSettled };
+  return { samples, stamp, version, isSmall: size <= SMALL_FILE_BYTES, isSettled };
 }
 
 /** Opens the file, because only that makes NFS ask its server. */
-async function statusOf(file: string): Promise<BigIntStats | null> {
-  if (identityOf(file) === null) return null;
+async function freshStatsOf(file: string): Promise<BigIntStats | null> {
+  if (fileIdentityOf(file) === null) return null;
   return withFile(file, 'r', (handle) => handle.stat({ bigint: true })).catch(() => null);
 }
 
 function digestOf(file: string, { version, stamp, isSettled }: InspectedFile): Promise<string> {
   if (!isSettled) return hashFile(file);
-  const cachedDigest = digests.get(version);
+  const cachedDigest = digestsByVersion.get(version);
   const isValid = cachedDigest !== undefined && performance.now() < cachedDigest.untilMs;
   const entry = isValid
     ? cachedDigest
     : { digest: hashFile(file), untilMs: Number.POSITIVE_INFINITY };
   // The map keeps the order of insertion, so its first key was used least recently.
-  digests.delete(version);
-  digests.set(version, entry);
-  if (digests.size > DIGESTS_MAX) digests.delete(digests.keys().next().value as string);
+  digestsByVersion.delete(version);
+  digestsByVersion.set(version, entry);
+  if (digestsByVersion.size > CACHE_ENTRIES_MAX)
+    digestsByVersion.delete(digestsByVersion.keys().next().value as string);
   if (isValid) return entry.digest;
   const startMs = performance.now();
   entry.digest.then(
     () => {
       const nowMs = performance.now();
       if (stamp === null)
-        entry.untilMs = nowMs - startMs > DEVICE.slowMs ? nowMs + DEVICE.keptMs : 0;
+        entry.untilMs =
+          nowMs - startMs > DEVICE_HASH_TIMING.slowMs ? nowMs + DEVICE_HASH_TIMING.keptMs : 0;
     },
-    () => digests.delete(version),
+    () => digestsByVersion.delete(version),
   );
   return entry.digest;
 }
@@ -153,15 +155,15 @@ async function hashFile(file: string): Promise<string> {
   const hashOf = async (bytes: Buffer): Promise<Buffer> =>
     Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes));
   try {
-    const [all, ofZeros] = [createHash('sha256'), await hashOf(zeros)];
-    for (let filled = CHUNK_BYTES; filled === CHUNK_BYTES; ) {
-      filled = 0;
-      for (let read = 1; read > 0 && filled < CHUNK_BYTES; filled += read)
-        read = (await handle.read(chunk, filled, CHUNK_BYTES - filled)).bytesRead;
-      const bytes = chunk.subarray(0, filled);
-      all.update(bytes.equals(zeros) ? ofZeros : await hashOf(bytes));
+    const [fileHash, zeroChunkHash] = [createHash('sha256'), await hashOf(zeros)];
+    for (let filledBytes = CHUNK_BYTES; filledBytes === CHUNK_BYTES; ) {
+      filledBytes = 0;
+      for (let read = 1; read > 0 && filledBytes < CHUNK_BYTES; filledBytes += read)
+        read = (await handle.read(chunk, filledBytes, CHUNK_BYTES - filledBytes)).bytesRead;
+      const bytes = chunk.subarray(0, filledBytes);
+      fileHash.update(bytes.equals(zeros) ? zeroChunkHash : await hashOf(bytes));
     }
-    return all.digest('hex');
+    return fileHash.digest('hex');
   } finally {
     await handle.close();
   }

@@ -5,11 +5,11 @@
 import { lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
-import { TEMPORARY_OVERLAY } from '../../../../protocols/vmm/open-images.ts';
+import { TEMPORARY_OVERLAY_PATTERN } from '../../../../protocols/vmm/open-images.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
-import { filesOpenIn, identityOf } from '../../../image-files.ts';
-import { type DriveDefinition, idOf, type MediumDefinition } from '../../definition.ts';
+import { fileIdentityOf, openFdPathsOf } from '../../../image-files.ts';
+import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../../definition.ts';
 import { workingDirectoryOf } from '../../find-process.ts';
 import { resolveImagePath } from '../../inventory.ts';
 
@@ -17,7 +17,7 @@ import { resolveImagePath } from '../../inventory.ts';
 export type LostFiles = ReadonlyMap<string, string | null>;
 
 /** The medium's file and its backing files, nearest first. */
-export function filesOf(
+export function imageChainOf(
   { file, backingFiles }: MediumDefinition,
   workingDirectory: string,
 ): string[] {
@@ -39,25 +39,25 @@ export function findLostFiles(
   pid: number,
   workingDirectory: string,
 ): LostFiles {
-  const descriptors = filesOpenIn(pid);
+  const descriptors = openFdPathsOf(pid);
   if (descriptors === null) return new Map();
-  const open = new Map(descriptors.map((path) => [inodeOf(path), path]));
+  const open = new Map(descriptors.map((path) => [inodeKeyOf(path), path]));
   open.delete(null);
   const files = drives
-    .flatMap(({ medium }) => (medium === null ? [] : filesOf(medium, workingDirectory)))
+    .flatMap(({ medium }) => (medium === null ? [] : imageChainOf(medium, workingDirectory)))
     .filter((file) => file.startsWith('/'));
-  const lost = [...new Set(files)].filter((file) => !open.has(inodeOf(file)));
-  if (lost.length === 0) return new Map();
-  for (const file of files) open.delete(inodeOf(file));
-  const others = [...open.values()].filter(isReadOnlyFile);
+  const lostFiles = [...new Set(files)].filter((file) => !open.has(inodeKeyOf(file)));
+  if (lostFiles.length === 0) return new Map();
+  for (const file of files) open.delete(inodeKeyOf(file));
+  const readOnlyDescriptors = [...open.values()].filter(isReadOnlyFile);
   const found = new Map(
-    lost.map((file) => [file, findDeletedDescriptor(file, [...open.values()])]),
+    lostFiles.map((file) => [file, findDeletedDescriptor(file, [...open.values()])]),
   );
   // The kernel does not tell a renamed file's former name, so it is known only if it alone is left.
-  const unnamed = lost.filter((file) => found.get(file) === null);
-  const unmatchedPaths = others.filter((path) => ![...found.values()].includes(path));
-  if (unnamed.length === 1 && unmatchedPaths.length === 1)
-    found.set(unnamed[0] as string, unmatchedPaths[0] as string);
+  const unmatchedLostFiles = lostFiles.filter((file) => found.get(file) === null);
+  const unmatchedPaths = readOnlyDescriptors.filter((path) => ![...found.values()].includes(path));
+  if (unmatchedLostFiles.length === 1 && unmatchedPaths.length === 1)
+    found.set(unmatchedLostFiles[0] as string, unmatchedPaths[0] as string);
   return found;
 }
 
@@ -68,18 +68,19 @@ export function findLostFiles(
 export function refuseLostFiles(
   drive: DriveDefinition,
   files: readonly string[],
-  lost: LostFiles,
+  lostFiles: LostFiles,
   knownPaths: readonly string[],
 ): void {
   if (isFirmware(drive)) return;
   for (const [depth, file] of files.entries()) {
-    const open = lost.get(file);
-    const isWritten = depth === 0 && drive.medium?.isReadOnly === false;
-    if (open === undefined || (open !== null && !isWritten && knownPaths.includes(file))) continue;
-    if (TEMPORARY_OVERLAY.test(file)) throw temporaryOverlayError(drive);
-    const what = `cannot migrate the VM: the file that QEMU has open for disk "${idOf(drive.name)}" is not ${file} any more: that file was renamed, replaced or removed while the VM ran`;
+    const open = lostFiles.get(file);
+    const isWritableTop = depth === 0 && drive.medium?.isReadOnly === false;
+    if (open === undefined || (open !== null && !isWritableTop && knownPaths.includes(file)))
+      continue;
+    if (TEMPORARY_OVERLAY_PATTERN.test(file)) throw temporaryOverlayError(drive);
+    const what = `cannot migrate the VM: the file that QEMU has open for disk "${deviceIdOf(drive.name)}" is not ${file} any more: that file was renamed, replaced or removed while the VM ran`;
     const remedy =
-      open !== null && !isWritten
+      open !== null && !isWritableTop
         ? 'Migrate it again.'
         : "If the file was renamed, rename it back. Otherwise move the disk to a new file with QEMU's drive-mirror, or eject the disc.";
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
@@ -105,17 +106,17 @@ export function withLostFileCaution(
 }
 
 function temporaryOverlayError({ name }: DriveDefinition): DwcpError {
-  const what = `cannot migrate the VM: disk "${idOf(name)}" has its writes in a temporary file (snapshot=on)`;
+  const what = `cannot migrate the VM: disk "${deviceIdOf(name)}" has its writes in a temporary file (snapshot=on)`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: "Move the disk to a file with QEMU's drive-mirror. Stopping the VM discards those writes.",
   });
 }
 
 /** The key in the launch data for the files that were lost when the VM was described. */
-export const LOST_FILES = 'lostFiles';
+export const LOST_FILES_KEY = 'lostFiles';
 
 export function parseLostFiles(launch: Readonly<Record<string, unknown>>): readonly string[] {
-  const files = launch[LOST_FILES];
+  const files = launch[LOST_FILES_KEY];
   return Array.isArray(files) ? files.map(String) : [];
 }
 
@@ -129,7 +130,7 @@ function findDeletedDescriptor(file: string, descriptors: readonly string[]): st
 /** The mode of a link in `/proc/PID/fd` tells how the file was opened. */
 function isReadOnlyFile(path: string): boolean {
   const link = attempt(() => lstatSync(path));
-  const isImage = identityOf(path) !== null && !/^\/(?:proc|sys|memfd:)/.test(linkOf(path));
+  const isImage = fileIdentityOf(path) !== null && !/^\/(?:proc|sys|memfd:)/.test(linkOf(path));
   return isImage && link.ok && (link.value.mode & 0o200) === 0;
 }
 
@@ -139,7 +140,7 @@ function linkOf(path: string): string {
 }
 
 /** The same for every path to a file, and for every device node of a device. */
-export function inodeOf(path: string): string | null {
+export function inodeKeyOf(path: string): string | null {
   const stat = attempt(() => statSync(path, { bigint: true }));
   if (!stat.ok) return null;
   const { rdev, dev, ino } = stat.value;

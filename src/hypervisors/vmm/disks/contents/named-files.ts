@@ -11,24 +11,24 @@ import type { DiskParameters } from '../../../../ports/vmm/disk-parameters.ts';
 import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { identityOf, isDevice, isOnNetworkStorage, mountOf } from '../../../image-files.ts';
+import { fileIdentityOf, isDevice, isOnNetworkStorage, mountIdOf } from '../../../image-files.ts';
 import { readStartTicks } from '../../../process-control.ts';
 import { readCommandLine, Settings } from '../../command-line.ts';
-import { type DriveDefinition, idOf } from '../../definition.ts';
+import { type DriveDefinition, deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../parse-options.ts';
-import { contentSchema, readContent } from './content.ts';
-import { filesOf, isFirmware, LOST_FILES, type LostFiles } from './lost-files.ts';
+import { fileFingerprintSchema, readFileFingerprint } from './content.ts';
+import { imageChainOf, isFirmware, LOST_FILES_KEY, type LostFiles } from './lost-files.ts';
 
 /**
  * What a difference means. `firmware` migrates in the VM's memory, so it is only worth a warning.
  * `copied` belongs to a read-only medium, which is then copied. The others are refusals.
  */
-const USES = ['backing', 'medium', 'boot', 'firmware', 'copied'] as const;
+const FILE_USES = ['backing', 'medium', 'boot', 'firmware', 'copied'] as const;
 
 export interface NamedFile {
   readonly file: string;
-  readonly use: (typeof USES)[number];
+  readonly use: (typeof FILE_USES)[number];
   /** The disk's name, or the QEMU option that names the file. */
   readonly user: string;
   readonly content: FileFingerprint;
@@ -49,59 +49,65 @@ export interface NamedFileInputs {
 }
 
 /** The key in the launch data, and the term by which a destination confirms that it compared. */
-export const NAMED_FILES = 'namedFiles';
-const FILES_MAX = 256;
-const TICK_MS = 10;
+export const NAMED_FILES_KEY = 'namedFiles';
+const NAMED_FILES_MAX = 256;
+const KERNEL_TICK_MS = 10;
 /** QEMU has read its kernel this long after it started. */
-const READ_TIMEOUT_MS = 500;
-const BOOT_OPTIONS = ['kernel', 'initrd', 'dtb', 'shim'];
+const BOOT_FILE_READ_GRACE_MS = 500;
+const BOOT_FILE_OPTIONS = ['kernel', 'initrd', 'dtb', 'shim'];
 
 const path = z.string().startsWith('/').max(4096);
 const schema: z.ZodType<readonly NamedFile[]> = z
   .array(
     z.object({
       file: path,
-      use: z.enum(USES),
+      use: z.enum(FILE_USES),
       user: z.string().max(256),
-      content: contentSchema,
+      content: fileFingerprintSchema,
       isDeclared: z.boolean(),
       openAs: path.nullable(),
     }),
   )
-  .max(FILES_MAX);
+  .max(NAMED_FILES_MAX);
 
 /** Empty if the source runs an older release. */
 export function parseNamedFiles(launch: Readonly<Record<string, unknown>>): readonly NamedFile[] {
-  const { data } = schema.safeParse(launch[NAMED_FILES] ?? [], JITLESS_PARSE_OPTIONS);
+  const { data } = schema.safeParse(launch[NAMED_FILES_KEY] ?? [], JITLESS_PARSE_OPTIONS);
   if (data !== undefined) return data;
-  const what = `the source sent an invalid list of the VM's read-only files, or more than ${FILES_MAX}`;
+  const what = `the source sent an invalid list of the VM's read-only files, or more than ${NAMED_FILES_MAX}`;
   throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
     hint: 'Run the same release of dwcp on both hosts, and shorten long backing chains.',
   });
 }
 
 /** Returns the keys to add to the launch data. */
-export async function describeFiles(
+export async function describeNamedFiles(
   inputs: NamedFileInputs,
   warnings: WarningCollector,
 ): Promise<Readonly<Record<string, unknown>>> {
   const { sharedDisks, disks, lost } = inputs;
-  const asserted = disks.shared.flatMap(({ file, inode }) => (inode === null ? file : []));
-  const declared = [...sharedDisks.map(imageFile), ...asserted];
+  const assertedSharedFiles = disks.shared.flatMap(({ file, inode }) =>
+    inode === null ? file : [],
+  );
+  const declaredSharedFiles = [...sharedDisks.map(imageFile), ...assertedSharedFiles];
   const namedFiles: NamedFile[] = [];
-  for (const { file, use, user } of [...diskFiles(inputs), ...bootFiles(inputs, warnings)]) {
+  for (const { file, use, user } of [
+    ...readOnlyDiskFiles(inputs),
+    ...unchangedBootFiles(inputs, warnings),
+  ]) {
     const openAs = lost.get(file) ?? null;
-    const isDeclared = declared.includes(file) && openAs === null;
+    const isDeclared = declaredSharedFiles.includes(file) && openAs === null;
     // Another host may be writing to a shared device, unless it is a backing file.
     const mayChange = isDeclared && use !== 'backing' && isDevice(file);
     if (!file.startsWith('/') || lost.get(file) === null || mayChange) continue;
-    const isShared = openAs === null && (isDeclared || (await seemsShared(file, declared)));
-    const content = await readContent(openAs ?? file, isShared);
+    const isShared =
+      openAs === null && (isDeclared || (await seemsShared(file, declaredSharedFiles)));
+    const content = await readFileFingerprint(openAs ?? file, isShared);
     if (content !== null) namedFiles.push({ file, use, user, content, isDeclared, openAs });
     else warnings.warn(`${file} is not compared with the destination's: the agent cannot read it`);
   }
   expectComparison(namedFiles, inputs, warnings);
-  return { [NAMED_FILES]: namedFiles, [LOST_FILES]: [...lost.keys()] };
+  return { [NAMED_FILES_KEY]: namedFiles, [LOST_FILES_KEY]: [...lost.keys()] };
 }
 
 let hashQueueTail: Promise<unknown> = Promise.resolve();
@@ -112,9 +118,9 @@ let hashQueueTail: Promise<unknown> = Promise.resolve();
  */
 export async function hashBootFiles(inputs: BootFileInputs): Promise<void> {
   for (const { file } of bootFilesOfArgs(inputs)) {
-    // `readContent` looks at the file on the event loop, so first see that its storage answers.
+    // `readFileFingerprint` looks at the file on the event loop, so first see that its storage answers.
     const read = async (): Promise<unknown> =>
-      (await stat(file)).isFile() && readContent(file, true);
+      (await stat(file)).isFile() && readFileFingerprint(file, true);
     hashQueueTail = hashQueueTail.then(read).catch(() => {});
   }
   await hashQueueTail;
@@ -126,36 +132,45 @@ function expectComparison(
   { drives, disks }: NamedFileInputs,
   warnings: WarningCollector,
 ): void {
-  const vital = namedFiles.filter(({ use }) => use !== 'firmware' && use !== 'copied');
-  const kept = vital.find(({ openAs }) => openAs !== null);
-  const filtered = disks.copied.find(({ file, format }) =>
+  const filesThatMustMatch = namedFiles.filter(({ use }) => use !== 'firmware' && use !== 'copied');
+  const removedButOpenFile = filesThatMustMatch.find(({ openAs }) => openAs !== null);
+  const filteredDisk = disks.copied.find(({ file, format }) =>
     drives.every(({ medium }) => medium?.file !== file || medium.format !== format),
   );
-  if (kept !== undefined) warnings.expect(NAMED_FILES, `its replaced file ${kept.file}`, 'refuse');
-  else if (filtered !== undefined)
-    warnings.expect(NAMED_FILES, `disk "${filtered.name}"`, 'refuse');
-  else if (vital.length > 0)
-    warnings.expect(NAMED_FILES, 'the check that its read-only files are the same there', 'warn');
+  if (removedButOpenFile !== undefined)
+    warnings.expect(NAMED_FILES_KEY, `its replaced file ${removedButOpenFile.file}`, 'refuse');
+  else if (filteredDisk !== undefined)
+    warnings.expect(NAMED_FILES_KEY, `disk "${filteredDisk.name}"`, 'refuse');
+  else if (filesThatMustMatch.length > 0)
+    warnings.expect(
+      NAMED_FILES_KEY,
+      'the check that its read-only files are the same there',
+      'warn',
+    );
 }
 
 type BootFileInputs = Pick<NamedFileInputs, 'args' | 'workingDirectory'>;
 type FileUse = Pick<NamedFile, 'file' | 'use' | 'user'>;
 
-function diskFiles({ drives, workingDirectory, disks }: NamedFileInputs): readonly FileUse[] {
+function readOnlyDiskFiles({
+  drives,
+  workingDirectory,
+  disks,
+}: NamedFileInputs): readonly FileUse[] {
   return drives.flatMap((drive): readonly FileUse[] => {
     if (drive.medium === null) return [];
     const { isReadOnly, nodeName } = drive.medium;
-    const files = filesOf(drive.medium, workingDirectory);
+    const files = imageChainOf(drive.medium, workingDirectory);
     const copy = disks.copied.find(({ file }) => file === files[0]);
     // A writable copy is compared block by block, with whatever backing file it gets.
     if (copy !== undefined) {
       const mayBeReused = isReadOnly && copy.target === null;
       return mayBeReused ? files.map((file) => ({ file, use: 'copied', user: copy.name })) : [];
     }
-    const user = idOf(drive.name).startsWith('/') ? nodeName : idOf(drive.name);
-    const own = isFirmware(drive) ? 'firmware' : 'medium';
+    const user = deviceIdOf(drive.name).startsWith('/') ? nodeName : deviceIdOf(drive.name);
+    const topLayerUse = isFirmware(drive) ? 'firmware' : 'medium';
     return files
-      .map((file, depth): FileUse => ({ file, user, use: depth === 0 ? own : 'backing' }))
+      .map((file, depth): FileUse => ({ file, user, use: depth === 0 ? topLayerUse : 'backing' }))
       .slice(isReadOnly ? 0 : 1);
   });
 }
@@ -164,30 +179,37 @@ function diskFiles({ drives, workingDirectory, disks }: NamedFileInputs): readon
 function bootFilesOfArgs({ args, workingDirectory }: BootFileInputs): readonly FileUse[] {
   return readCommandLine(args).flatMap(({ name, value }): readonly FileUse[] => {
     const settings = Settings.read(value ?? '', name === 'fw_cfg' ? 'name' : 'type');
-    const inMachine = (key: string): string | null =>
+    const machineSetting = (key: string): string | null =>
       name === 'machine' || name === 'M' ? settings.get(key) : null;
-    const as = (use: FileUse['use'], user: string, file: string | null): readonly FileUse[] =>
+    const toFileUses = (
+      use: FileUse['use'],
+      user: string,
+      file: string | null,
+    ): readonly FileUse[] =>
       file ? [{ file: resolveImagePath(file, workingDirectory), use, user }] : [];
     return [
-      ...BOOT_OPTIONS.flatMap((key) =>
-        as('boot', `-${key}`, name === key ? value : inMachine(key)),
+      ...BOOT_FILE_OPTIONS.flatMap((key) =>
+        toFileUses('boot', `-${key}`, name === key ? value : machineSetting(key)),
       ),
-      ...as('boot', '-fw_cfg', name === 'fw_cfg' ? settings.get('file') : null),
-      ...as('firmware', '-bios', name === 'bios' ? value : inMachine('firmware')),
+      ...toFileUses('boot', '-fw_cfg', name === 'fw_cfg' ? settings.get('file') : null),
+      ...toFileUses('firmware', '-bios', name === 'bios' ? value : machineSetting('firmware')),
     ];
   });
 }
 
 /** The boot files that are still as QEMU read them. */
-function bootFiles(inputs: NamedFileInputs, warnings: WarningCollector): readonly FileUse[] {
+function unchangedBootFiles(
+  inputs: NamedFileInputs,
+  warnings: WarningCollector,
+): readonly FileUse[] {
   const { pid } = inputs;
-  const readMs = Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * TICK_MS;
+  const processStartMs = Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * KERNEL_TICK_MS;
   return bootFilesOfArgs(inputs).filter(({ file, use, user }) => {
     const changedMs =
-      identityOf(file) === null
+      fileIdentityOf(file) === null
         ? Number.POSITIVE_INFINITY
         : Math.max(statSync(file).ctimeMs, lstatSync(file).ctimeMs);
-    if (changedMs <= readMs + READ_TIMEOUT_MS) return true;
+    if (changedMs <= processStartMs + BOOT_FILE_READ_GRACE_MS) return true;
     if (use === 'boot')
       warnings.warn(
         `${file} (${user}) has changed since the VM started; after a reboot the guest gets the destination's file`,
@@ -197,10 +219,12 @@ function bootFiles(inputs: NamedFileInputs, warnings: WarningCollector): readonl
 }
 
 /** A file on network storage, or on the same mount as a shared disk, should need no hash. */
-async function seemsShared(file: string, declared: readonly string[]): Promise<boolean> {
-  if (identityOf(file) === null || isDevice(file)) return false;
+async function seemsShared(file: string, declaredSharedFiles: readonly string[]): Promise<boolean> {
+  if (fileIdentityOf(file) === null || isDevice(file)) return false;
   if (isOnNetworkStorage(file)) return true;
-  const own = await mountOf(file);
-  const files = declared.filter((each) => identityOf(each) !== null && !isDevice(each));
-  return own !== null && (await Promise.all(files.map(mountOf))).includes(own);
+  const topLayerUse = await mountIdOf(file);
+  const files = declaredSharedFiles.filter(
+    (each) => fileIdentityOf(each) !== null && !isDevice(each),
+  );
+  return topLayerUse !== null && (await Promise.all(files.map(mountIdOf))).includes(topLayerUse);
 }

@@ -19,20 +19,20 @@ export async function requireSameFiles(
   timeoutMs: number,
 ): Promise<GuestDescription> {
   const untilMs = performance.now() + timeoutMs;
-  const differingFiles = new Set<string>();
+  const differingDiskNames = new Set<string>();
   for (const namedFile of parseNamedFiles(description.launch)) {
     const { file, use, user, content, isDeclared, openAs } = namedFile;
     if (use === 'firmware') continue;
     const verdict = await compareContent(file, content, untilMs);
     if (verdict === 'equal' || (verdict === 'unproven' && isDeclared)) continue;
-    if (use === 'copied') differingFiles.add(user);
+    if (use === 'copied') differingDiskNames.add(user);
     // QEMU reports a missing file itself, but cannot know how to get back a removed one.
     else if (verdict !== 'missing' || openAs !== null) throw fileMismatchError(namedFile, verdict);
   }
-  if (differingFiles.size === 0) return description;
+  if (differingDiskNames.size === 0) return description;
   const diskParameters = readDiskParameters(description);
   const copied = diskParameters.copied.map((disk) =>
-    differingFiles.has(disk.name) ? { ...disk, likeness: '' } : disk,
+    differingDiskNames.has(disk.name) ? { ...disk, likeness: '' } : disk,
   );
   return {
     ...description,
@@ -60,21 +60,21 @@ function fileMismatchError(
 ): DwcpError {
   const role = use === 'backing' ? 'a backing file of disk' : 'the medium of disk';
   const name = use === 'boot' ? `${file} (${user})` : `${file}, ${role} "${user}",`;
-  const declare = `If all hosts share it, declare it with --shared-disk ${shellQuote(file)}.`;
+  const declareSharedHint = `If all hosts share it, declare it with --shared-disk ${shellQuote(file)}.`;
   if (verdict === 'unread') {
     const what = `${name} is large, and the destination is still comparing it with the source's`;
     return new DwcpError('ERR_DWCP_TIMEOUT', what, {
-      hint: `The comparison goes on and its result is kept, so try again later. ${declare}`,
+      hint: `The comparison goes on and its result is kept, so try again later. ${declareSharedHint}`,
     });
   }
   if (verdict === 'unproven') {
     const what = `${name} seems to be on shared storage, but the destination sees another file under that name`;
     return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-      hint: `Mount the same storage there, or pass --disks copy. ${declare}`,
+      hint: `Mount the same storage there, or pass --disks copy. ${declareSharedHint}`,
     });
   }
   const state = verdict === 'missing' ? 'is missing' : 'has other content';
-  const copy =
+  const copyHint =
     use === 'boot' ? '' : ' A disk that is not declared shared can go along: --disks auto.';
   // A volume of shared storage may be in use on any host, so nothing is to be written over it.
   const remedy = isDeclared
@@ -82,7 +82,7 @@ function fileMismatchError(
     : "Put the source's file there, unless a VM of the destination uses the present one.";
   const hint =
     openAs === null
-      ? `${remedy}${copy}`
-      : `Keep the VM running: the file was removed or replaced, and its QEMU may have the only copy. The source can read it as ${openAs}; put that on the destination, unless a VM uses a newer file of that name.${copy}`;
+      ? `${remedy}${copyHint}`
+      : `Keep the VM running: the file was removed or replaced, and its QEMU may have the only copy. The source can read it as ${openAs}; put that on the destination, unless a VM uses a newer file of that name.${copyHint}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `${name} ${state} on the destination`, { hint });
 }

@@ -18,10 +18,10 @@ import type {
   ImageFingerprints,
 } from '../../../../ports/vmm/disk-images.ts';
 import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
-import { complete } from '../../../../util/promised.ts';
+import { completeFromPromise } from '../../../../util/promised.ts';
 import {
+  fileIdentityOf,
   fingerprintOfImage,
-  identityOf,
   inspectImage,
   isDevice,
   isOnNetworkStorage,
@@ -30,15 +30,15 @@ import {
 
 export const IMAGE_FILES: ImageFiles = {
   inspect: inspectImage,
-  identityOf,
+  identityOf: fileIdentityOf,
   identityOrRealPathOf,
   isDevice: (file) => isDevice(imageFile(file)),
   writtenMs: (file) => statSync(file).mtimeMs,
   inodeOf,
   isOnNetworkStorage,
-  pathObstacle,
+  whyCannotCreate: pathObstacle,
   freeSpaceFor,
-  sample: (files, done) => complete(() => sample(files), done),
+  sample: (files, done) => completeFromPromise(() => sampleImages(files), done),
   create: (file) => {
     appendFileSync(file, '', { mode: 0o600 });
     syncPath(dirname(file));
@@ -50,7 +50,7 @@ export const IMAGE_FILES: ImageFiles = {
 function identityOrRealPathOf(file: string): string {
   const directory = dirname(file);
   return (
-    identityOf(file) ??
+    fileIdentityOf(file) ??
     join(existsSync(directory) ? realpathSync(directory) : directory, basename(file))
   );
 }
@@ -79,7 +79,7 @@ function freeSpaceFor(file: string): FreeSpace {
   return { fileSystem, directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
 }
 
-async function sample(files: readonly string[]): Promise<ImageFingerprints> {
+async function sampleImages(files: readonly string[]): Promise<ImageFingerprints> {
   const fingerprints = new Map<string, string>();
   for (const file of new Set(files)) {
     const fingerprint = await fingerprintOfImage(file);

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/vmm/disk-host.ts';
 import { succeeded } from '../../../../util/errors.ts';
-import { complete } from '../../../../util/promised.ts';
-import { filesOpenIn } from '../../../image-files.ts';
+import { completeFromPromise } from '../../../../util/promised.ts';
+import { openFdPathsOf } from '../../../image-files.ts';
 import { realVolumeHost } from '../../volumes/host.ts';
 import { IMAGE_FILES } from './files.ts';
-import { type OpenImage, openTarget, openToRead } from './open-image.ts';
+import { type OpenImage, openImageToRead, openTarget } from './open-image.ts';
 import type { ImageHost } from './qcow2-server.ts';
 import { NbdReader } from './reader.ts';
 import { ImageRecords } from './records.ts';
@@ -25,22 +25,23 @@ export function realDiskHost(host: ImageHost): DiskHost {
     volumes: realVolumeHost(),
     records: new ImageRecords(host.dataDir),
     openReader: (disk, lane, socketPath) => new NbdReader(disk, lane, socketPath),
-    openSourceImage: (disk, digestKey) => sourceImage(openToRead({ ...host, digestKey }, disk)),
+    openSourceImage: (disk, digestKey) =>
+      sourceImage(openImageToRead({ ...host, digestKey }, disk)),
     openWriter: (target, digestKey, done) =>
-      complete(async () => {
+      completeFromPromise(async () => {
         // Claiming the images and starting QEMU would otherwise make one long turn of the event loop.
         await setImmediate();
         return new ImageWriter(await openTarget({ ...host, digestKey }, target), target.disk);
       }, done),
     sendReadySignal: (lane, done) => {
-      const cue = new SurveySender(lane, 0);
-      complete(() => cue.end(), done);
-      return cue;
+      const readySignalSender = new SurveySender(lane, 0);
+      completeFromPromise(() => readySignalSender.end(), done);
+      return readySignalSender;
     },
     awaitReadySignal: (lane, done) => {
-      const cue = new SurveyReceiver(lane, 0);
-      complete(async () => void (await cue.awaitComplete()), done);
-      return cue;
+      const readySignalSender = new SurveyReceiver(lane, 0);
+      completeFromPromise(async () => void (await readySignalSender.awaitComplete()), done);
+      return readySignalSender;
     },
   };
 }
@@ -54,19 +55,19 @@ export function realProcessDisks(pid: number, runDirectory: string): ProcessDisk
   return {
     socketPath,
     hasSocket: () => existsSync(socketPath),
-    openFiles: () => filesOpenIn(pid) ?? [],
+    openFiles: () => openFdPathsOf(pid) ?? [],
   };
 }
 
 function sourceImage(opening: Promise<OpenImage>): SourceImage {
   return {
     digests: (firstPage, pageCount, done) =>
-      complete(async () => {
+      completeFromPromise(async () => {
         const { image } = await opening;
         return image.digests(firstPage, await image.scan(firstPage, pageCount));
       }, done),
     close: (done) =>
-      complete(
+      completeFromPromise(
         async () => {
           const { image, close } = await opening;
           await close();

@@ -2,14 +2,14 @@
 import { closeSync, openSync, truncateSync } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
 import type { DigestKey } from '../../../../ports/memory.ts';
-import type { Target } from '../../../../ports/vmm/disk-images.ts';
-import type { CopiedDisk, Layer } from '../../../../ports/vmm/disk-parameters.ts';
+import type { TargetImage } from '../../../../ports/vmm/disk-images.ts';
+import type { CopiedDisk, ImageLayer } from '../../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { isDevice } from '../../../image-files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
 
 /** The host that opens an image, and the key for the migration's page digests. */
-export interface ImageUse extends ImageHost {
+export interface ImageHostWithKey extends ImageHost {
   readonly digestKey: DigestKey;
 }
 
@@ -22,19 +22,20 @@ export interface OpenImage {
   close(): Promise<void>;
 }
 
-export function openToRead(host: ImageUse, disk: CopiedDisk): Promise<OpenImage> {
-  return open(host, disk, disk.layers?.[0]?.file ?? disk.file, false, disk.layers?.slice(1));
+export function openImageToRead(host: ImageHostWithKey, disk: CopiedDisk): Promise<OpenImage> {
+  return openImage(host, disk, disk.layers?.[0]?.file ?? disk.file, false, disk.layers?.slice(1));
 }
 
 /**
  * Opens the image that receives a migrated disk, and formats it first if it is a new qcow2 image.
  * The caller must already have reserved the image for this migration (see `claim`).
  */
-export async function openTarget(host: ImageUse, target: Target): Promise<OpenImage> {
+export async function openTarget(host: ImageHostWithKey, target: TargetImage): Promise<OpenImage> {
   const { disk, file, holds, base } = target;
-  if (holds !== 'zeros' || disk.format === 'raw') return open(host, disk, file, holds !== 'medium');
+  if (holds !== 'zeros' || disk.format === 'raw')
+    return openImage(host, disk, file, holds !== 'medium');
   try {
-    return await open(host, disk, file, true, undefined, (server) =>
+    return await openImage(host, disk, file, true, undefined, (server) =>
       server.create(file, disk, base),
     );
   } catch (error) {
@@ -47,32 +48,32 @@ export async function openTarget(host: ImageUse, target: Target): Promise<OpenIm
   }
 }
 
-async function open(
-  host: ImageUse,
+async function openImage(
+  host: ImageHostWithKey,
   { format, sizeBytes }: CopiedDisk,
   file: string,
-  isWritten: boolean,
-  backing?: readonly Layer[],
+  isWritable: boolean,
+  backing?: readonly ImageLayer[],
   prepare?: (server: Qcow2Server) => Promise<void>,
 ): Promise<OpenImage> {
-  if (format === 'raw') return openRaw(file, sizeBytes, isWritten, host.digestKey);
+  if (format === 'raw') return openRaw(file, sizeBytes, isWritable, host.digestKey);
   const server = await Qcow2Server.start(host);
   try {
     await prepare?.(server);
-    const { place, backingFiles } = await server.serve(file, isWritten, backing);
-    const image = new DiskImage(sizeBytes, host.digestKey, ...place);
-    return { image, backingFiles, close: () => closeImageAndServer(image, server, isWritten) };
+    const { location, backingFiles } = await server.serve(file, isWritable, backing);
+    const image = new DiskImage(sizeBytes, host.digestKey, ...location);
+    return { image, backingFiles, close: () => closeImageAndServer(image, server, isWritable) };
   } catch (error) {
     await server.end();
     throw error;
   }
 }
 
-function openRaw(file: string, sizeBytes: number, isWritten: boolean, key: DigestKey): OpenImage {
-  const fd = openSync(file, isWritten ? 'r+' : 'r');
+function openRaw(file: string, sizeBytes: number, isWritable: boolean, key: DigestKey): OpenImage {
+  const fd = openSync(file, isWritable ? 'r+' : 'r');
   try {
     const image = new DiskImage(sizeBytes, key, fd);
-    return { image, backingFiles: [], close: () => image.close({ flushes: isWritten }) };
+    return { image, backingFiles: [], close: () => image.close({ flushes: isWritable }) };
   } finally {
     closeSync(fd);
   }

@@ -1,23 +1,25 @@
 /** Finds the qcow2 overlays of a disk by their headers. Neither QEMU nor the disk knows where they are. */
 import { open, readdir, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { nullUnlessFailed } from '../../../failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../../failed-reads.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
 /** The backing file's name is in the first cluster. */
 const HEADER_BYTES_MAX = 2 ** 21;
 const BACKING_NAME_BYTES_MAX = 1023;
 /** Covers a disk of 64 TiB at the default cluster size. */
-const L1_BYTES_MAX = 2 ** 20;
+const L1_TABLE_BYTES_MAX = 2 ** 20;
 
 /** Each qcow2 image in a directory that has a backing file, with that file. */
-export type Listing = ReadonlyMap<string, string>;
+export type BackingFileByOverlay = ReadonlyMap<string, string>;
 
 /** The directories that a definition's disks name: each is one itself, or lies in one. */
-export async function directoriesOf(declared: readonly string[]): Promise<readonly string[]> {
+export async function diskDirectoriesOf(
+  declaredDisks: readonly string[],
+): Promise<readonly string[]> {
   const directories = new Set<string>();
-  for (const path of declared.filter(isAbsolute)) {
-    const stats = await stat(path).catch(nullUnlessFailed);
+  for (const path of declaredDisks.filter(isAbsolute)) {
+    const stats = await stat(path).catch(nullIfAbsentOrDenied);
     if (stats?.isDirectory()) directories.add(resolve(path));
     else if (stats === null || stats.isFile()) directories.add(dirname(resolve(path)));
   }
@@ -27,11 +29,14 @@ export async function directoriesOf(declared: readonly string[]): Promise<readon
 /** As {@link findNewerOverlayAmong}, beside `disk` and beside the VM's other declared disks. */
 export async function findNewerOverlay(
   disk: string,
-  declared: readonly string[] = [],
+  declaredDisks: readonly string[] = [],
 ): Promise<string | null> {
-  const target = await realpath(disk).catch(nullUnlessFailed);
+  const target = await realpath(disk).catch(nullIfAbsentOrDenied);
   if (target === null) return null;
-  return findNewerOverlayAmong(await directoriesOf([resolve(disk), target, ...declared]), disk);
+  return findNewerOverlayAmong(
+    await diskDirectoriesOf([resolve(disk), target, ...declaredDisks]),
+    disk,
+  );
 }
 
 /** The topmost overlay that holds data and was written after `disk`, or null. */
@@ -39,18 +44,18 @@ export async function findNewerOverlayAmong(
   directories: readonly string[],
   disk: string,
 ): Promise<string | null> {
-  const base = await stat(disk).catch(nullUnlessFailed);
+  const base = await stat(disk).catch(nullIfAbsentOrDenied);
   if (!base?.isFile()) return null;
   const names = new Set([resolve(disk), await realpath(disk)]);
   const images: [string, string][] = [];
   for (const directory of directories)
-    images.push(...((await listImages(directory).catch(nullUnlessFailed)) ?? []));
+    images.push(...((await listOverlays(directory).catch(nullIfAbsentOrDenied)) ?? []));
   // A set also visits what is added during the loop, and ends a chain that loops.
   const chain = new Set(names);
-  for (const lower of chain)
-    for (const [file, backing] of images) if (backing === lower) chain.add(file);
+  for (const lowerImage of chain)
+    for (const [file, backing] of images) if (backing === lowerImage) chain.add(file);
   for (const file of [...chain].slice(names.size).reverse())
-    if (await holdsDataSince(file, base.mtimeMs).catch(nullUnlessFailed)) return file;
+    if (await holdsDataSince(file, base.mtimeMs).catch(nullIfAbsentOrDenied)) return file;
   return null;
 }
 
@@ -61,7 +66,7 @@ async function holdsDataSince(file: string, sinceMs: number): Promise<boolean> {
     if ((await image.stat()).mtimeMs < sinceMs) return false;
     const { buffer: header } = await image.read(Buffer.alloc(48), 0, 48, 0);
     const length = header.readUInt32BE(36) * 8;
-    if (length > L1_BYTES_MAX) return true;
+    if (length > L1_TABLE_BYTES_MAX) return true;
     const offset = Number(header.readBigUInt64BE(40));
     const { buffer: table } = await image.read(Buffer.alloc(length), 0, length, offset);
     return !table.equals(Buffer.alloc(length));
@@ -72,10 +77,10 @@ async function holdsDataSince(file: string, sinceMs: number): Promise<boolean> {
 
 /** Another NFS client may just have deleted the file. One that stays unreadable may be an overlay. */
 function rereadBackingFile(file: string): ReturnType<typeof backingFileOf> {
-  return backingFileOf(file).catch((error) => nullUnlessFailed(error, file));
+  return backingFileOf(file).catch((error) => nullIfAbsentOrDenied(error, file));
 }
 
-export async function listImages(directory: string): Promise<Listing> {
+export async function listOverlays(directory: string): Promise<BackingFileByOverlay> {
   const images = new Map<string, string>();
   for (const entry of await readdir(directory, { withFileTypes: true })) {
     const file = join(directory, entry.name);

@@ -15,7 +15,7 @@ import { DwcpError } from '../../../../util/errors.ts';
 import { formatBytes } from '../../../../util/units.ts';
 import { PAGE_BYTES } from '../../memory.ts';
 
-const BATCHES_MAX = 4;
+const IN_FLIGHT_BATCHES_MAX = 4;
 
 export class PageBatches {
   readonly region: NativeRegion;
@@ -25,12 +25,12 @@ export class PageBatches {
   readonly #inFlightBatches: NativePageSet[] = [];
   /** Resolves once the memory of all finished batches is freed. */
   #batchesFreed: Promise<void> = Promise.resolve();
-  #wake: () => void = () => {};
+  #wakeWaiter: () => void = () => {};
   #error: DwcpError | null = null;
 
   constructor({ link, ...name }: Lane, pageCount: number) {
     this.#pageCount = pageCount;
-    this.region = reserve(pageCount);
+    this.region = reserveSparseRegion(pageCount);
     this.#sender = link.sendPages({ ...name, region: this.region }, (event) =>
       this.#onSendEvent(event),
     );
@@ -41,11 +41,11 @@ export class PageBatches {
   }
 
   /**
-   * Waits until fewer than `BATCHES_MAX` batches are in flight, then returns an empty batch to
+   * Waits until fewer than `IN_FLIGHT_BATCHES_MAX` batches are in flight, then returns an empty batch to
    * fill.
    */
   async begin(): Promise<NativePageSet> {
-    await this.#awaitInFlightAtMost(BATCHES_MAX - 1);
+    await this.#awaitInFlightAtMost(IN_FLIGHT_BATCHES_MAX - 1);
     // A new pass may read pages of the last one, which a late drop would turn into zeros.
     await this.#batchesFreed;
     this.check();
@@ -87,26 +87,26 @@ export class PageBatches {
     // whole sparse region for pages to keep.
     this.region.close();
     this.#sender.close();
-    this.#wake();
+    this.#wakeWaiter();
   }
 
   #onSendEvent(event: SendEvent): void {
     if (event.type === 'failed') this.#error ??= event.error;
     const writtenBatch = this.#error === null ? this.#inFlightBatches.shift() : undefined;
     if (writtenBatch !== undefined) this.drop(writtenBatch);
-    this.#wake();
+    this.#wakeWaiter();
   }
 
   async #awaitInFlightAtMost(batches: number): Promise<void> {
     for (this.check(); this.#inFlightBatches.length > batches; this.check()) {
       await new Promise<void>((wake) => {
-        this.#wake = wake;
+        this.#wakeWaiter = wake;
       });
     }
   }
 }
 
-function reserve(pageCount: number): NativeRegion {
+function reserveSparseRegion(pageCount: number): NativeRegion {
   try {
     return createSparseRegion(pageCount);
   } catch (cause) {

@@ -6,7 +6,11 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ImageLocation } from '../../../../native.ts';
-import type { BackingLayer, CopiedDisk, Layer } from '../../../../ports/vmm/disk-parameters.ts';
+import type {
+  BackingLayer,
+  CopiedDisk,
+  ImageLayer,
+} from '../../../../ports/vmm/disk-parameters.ts';
 import type { QemuBinary } from '../../../../ports/vmm/host.ts';
 import { findBlockNode } from '../../../../protocols/vmm/disks/block-nodes.ts';
 import { DwcpError } from '../../../../util/errors.ts';
@@ -23,13 +27,13 @@ export interface ImageHost {
   readonly qemu: QemuBinary;
 }
 
-const ARGUMENTS = [
+const HELPER_QEMU_ARGS = [
   ...['-machine', 'none', '-nodefaults', '-display', 'none', '-name', 'dwcp-image'],
   ...['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'],
 ];
-const NODE = 'image';
+const IMAGE_NODE_NAME = 'image';
 const CREATE_TIMEOUT_MS = 30_000;
-const POLL_MS = 5;
+const JOB_POLL_MS = 5;
 
 export class Qcow2Server {
   readonly #qmp: Qmp;
@@ -42,14 +46,14 @@ export class Qcow2Server {
 
   static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
     const runDirectory = makeRunDirectory(dataDir);
-    let started: ProcessIdentity | null = null;
+    let startedProcess: ProcessIdentity | null = null;
     try {
-      const { process, qmpPath } = await launchQemu(qemu, ARGUMENTS, runDirectory);
-      started = process;
+      const { process, qmpPath } = await launchQemu(qemu, HELPER_QEMU_ARGS, runDirectory);
+      startedProcess = process;
       const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
       return new Qcow2Server(qmp, process, runDirectory);
     } catch (error) {
-      await remove(started, runDirectory);
+      await killHelperAndCleanUp(startedProcess, runDirectory);
       throw error;
     }
   }
@@ -87,8 +91,8 @@ export class Qcow2Server {
   async serve(
     filename: string,
     writable: boolean,
-    backing?: readonly Layer[],
-  ): Promise<{ readonly place: ImageLocation; readonly backingFiles: readonly string[] }> {
+    backing?: readonly ImageLayer[],
+  ): Promise<{ readonly location: ImageLocation; readonly backingFiles: readonly string[] }> {
     const qmp = this.#qmp;
     const path = join(this.#runDirectory, 'nbd');
     const file = fileNode(filename);
@@ -96,20 +100,25 @@ export class Qcow2Server {
     const below = backing === undefined ? {} : { backing: backingNode(backing) };
     await qmp.ask('blockdev-add', {
       driver: 'qcow2',
-      'node-name': NODE,
+      'node-name': IMAGE_NODE_NAME,
       file,
       ...access,
       ...below,
     });
     await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
-    await qmp.ask('block-export-add', { type: 'nbd', id: NODE, 'node-name': NODE, writable });
-    const node = findBlockNode(await qmp.ask('query-named-block-nodes'), NODE);
+    await qmp.ask('block-export-add', {
+      type: 'nbd',
+      id: IMAGE_NODE_NAME,
+      'node-name': IMAGE_NODE_NAME,
+      writable,
+    });
+    const node = findBlockNode(await qmp.ask('query-named-block-nodes'), IMAGE_NODE_NAME);
     // A former copy's dirty bitmaps are outdated, and would clash with those that the VM brings.
     for (const { name } of writable ? (node?.bitmaps ?? []) : [])
-      await qmp.ask('block-dirty-bitmap-remove', { node: NODE, name });
+      await qmp.ask('block-dirty-bitmap-remove', { node: IMAGE_NODE_NAME, name });
     const backingLayers = node?.chain.slice(1) ?? [];
     return {
-      place: [path, NODE],
+      location: [path, IMAGE_NODE_NAME],
       backingFiles: backingLayers.map((image) => resolveImagePath(image.file, '.')),
     };
   }
@@ -120,12 +129,12 @@ export class Qcow2Server {
    */
   async closeImage(): Promise<void> {
     await this.#qmp.ask('nbd-server-stop');
-    await this.#qmp.ask('blockdev-del', { 'node-name': NODE });
+    await this.#qmp.ask('blockdev-del', { 'node-name': IMAGE_NODE_NAME });
   }
 
   end(): Promise<void> {
     this.#qmp.close();
-    return remove(this.#process, this.#runDirectory);
+    return killHelperAndCleanUp(this.#process, this.#runDirectory);
   }
 
   async #jobError(): Promise<string | null> {
@@ -134,7 +143,7 @@ export class Qcow2Server {
       const [job] =
         await this.#qmp.ask<readonly { status: string; error?: string }[]>('query-jobs');
       if (job?.status === 'concluded') return job.error ?? null;
-      await delay(POLL_MS);
+      await delay(JOB_POLL_MS);
     }
     return `QEMU did not finish within ${CREATE_TIMEOUT_MS} ms`;
   }
@@ -144,14 +153,17 @@ function fileNode(filename: string): object {
   return { driver: isDevice(filename) ? 'host_device' : 'file', filename };
 }
 
-function backingNode([layer, ...below]: readonly Layer[]): object | null {
+function backingNode([layer, ...below]: readonly ImageLayer[]): object | null {
   if (layer === undefined) return null;
   const node = { driver: layer.format, file: fileNode(layer.file) };
   const mayHaveBacking = layer.format === 'qcow2' || below.length > 0;
   return mayHaveBacking ? { ...node, backing: backingNode(below) } : node;
 }
 
-async function remove(process: ProcessIdentity | null, runDirectory: string): Promise<void> {
+async function killHelperAndCleanUp(
+  process: ProcessIdentity | null,
+  runDirectory: string,
+): Promise<void> {
   if (process !== null) await toPromise<void>((done) => kill(process, done));
   removeRunDirectory(runDirectory);
 }

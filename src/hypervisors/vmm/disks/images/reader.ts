@@ -1,8 +1,8 @@
 /** Reads the blocks of one disk from QEMU's NBD export, on native threads, and sends them in batches. */
 import {
-  type DiskContents,
+  createDiskContentIndex,
+  type DiskContentIndex,
   type DiskSurvey,
-  indexDisk,
   type NativeDiskReader,
   type NativePageSet,
   openDiskReader,
@@ -10,61 +10,64 @@ import {
 import type { PageSendCounters } from '../../../../ports/transport.ts';
 import type { DiskReader, Lane, WantedBlocks } from '../../../../ports/vmm/disk-host.ts';
 import type { OutgoingDisk } from '../../../../ports/vmm/disk-parameters.ts';
-import { BLOCK_BYTES, pagesOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
+import { BLOCK_BYTES, blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, DwcpError } from '../../../../util/errors.ts';
-import { complete } from '../../../../util/promised.ts';
+import { completeFromPromise } from '../../../../util/promised.ts';
 import { PageBatches } from './page-batches.ts';
 import { SurveyReceiver } from './survey.ts';
 
 /** The bytes read per batch. More data gets larger batches, which keep a long link busy. */
 const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
 /** The data that the index has room for. A compressed image holds more than the space it uses. */
-const INDEXED_BYTES = { min: 2 ** 30, perUsedByte: 4 };
+const INDEX_CAPACITY_BYTES = { min: 2 ** 30, perUsedByte: 4 };
 
 export class NbdReader implements DiskReader {
   sentPages = 0;
   seenBytes = 0;
-  readonly #outgoing: OutgoingDisk;
+  readonly #outgoingDisk: OutgoingDisk;
   readonly #lane: Lane;
   readonly #socketPath: string;
-  readonly #secret: Uint8Array;
+  readonly #hashSecret: Uint8Array;
   readonly #batches: PageBatches;
   readonly #surveyReceiver: SurveyReceiver | null;
-  readonly #contents: DiskContents;
+  readonly #contentIndex: DiskContentIndex;
   #survey: DiskSurvey | null = null;
   #reader: NativeDiskReader | null = null;
 
   constructor(outgoing: OutgoingDisk, lane: Lane, socketPath: string) {
     const { disk, offer } = outgoing;
-    this.#outgoing = outgoing;
+    this.#outgoingDisk = outgoing;
     this.#lane = lane;
     this.#socketPath = socketPath;
-    this.#secret = Buffer.from(offer.secret, 'hex');
-    const dataBytes = Math.max(INDEXED_BYTES.min, disk.usedBytes * INDEXED_BYTES.perUsedByte);
-    const indexedPages = Math.min(pagesOf(disk), Math.ceil(dataBytes / BLOCK_BYTES));
-    this.#contents = indexDisk(this.#secret, indexedPages);
-    this.#batches = new PageBatches(lane, pagesOf(disk));
+    this.#hashSecret = Buffer.from(offer.secret, 'hex');
+    const dataBytes = Math.max(
+      INDEX_CAPACITY_BYTES.min,
+      disk.usedBytes * INDEX_CAPACITY_BYTES.perUsedByte,
+    );
+    const indexedPages = Math.min(blockCountOf(disk), Math.ceil(dataBytes / BLOCK_BYTES));
+    this.#contentIndex = createDiskContentIndex(this.#hashSecret, indexedPages);
+    this.#batches = new PageBatches(lane, blockCountOf(disk));
     try {
-      this.#surveyReceiver = offer.isSurveyed ? new SurveyReceiver(lane, pagesOf(disk)) : null;
+      this.#surveyReceiver = offer.isSurveyed ? new SurveyReceiver(lane, blockCountOf(disk)) : null;
     } catch (error) {
       this.#batches.close();
       throw error;
     }
   }
 
-  awaitSurvey(done: Completion<void>): void {
-    complete(async () => {
+  awaitBlockHashes(done: Completion<void>): void {
+    completeFromPromise(async () => {
       const hashes = await this.#surveyReceiver?.awaitComplete();
-      if (hashes !== undefined) this.#survey = { secret: this.#secret, ...hashes };
+      if (hashes !== undefined) this.#survey = { secret: this.#hashSecret, ...hashes };
     }, done);
   }
 
   read(exportName: string, wantedBlocks: WantedBlocks, done: Completion<void>): void {
-    complete(() => this.#read(exportName, wantedBlocks), done);
+    completeFromPromise(() => this.#read(exportName, wantedBlocks), done);
   }
 
   awaitWritten(done: Completion<void>): void {
-    complete(() => this.#batches.awaitWritten(), done);
+    completeFromPromise(() => this.#batches.awaitWritten(), done);
   }
 
   counters(): PageSendCounters {
@@ -74,17 +77,17 @@ export class NbdReader implements DiskReader {
   }
 
   startDeduplication(): void {
-    this.#lane.link.shareDisk?.(this.#contents);
+    this.#lane.link.shareDisk?.(this.#contentIndex);
   }
 
   stopDeduplication(): void {
-    this.#contents.close();
+    this.#contentIndex.close();
   }
 
   close(): void {
     this.#reader?.close();
     this.#surveyReceiver?.close();
-    this.#contents.close();
+    this.#contentIndex.close();
     this.#batches.close();
   }
 
@@ -92,14 +95,14 @@ export class NbdReader implements DiskReader {
     this.#batches.check();
     const { region } = this.#batches;
     const { min, max, perUsedByte } = BATCH_BYTES;
-    const { usedBytes } = this.#outgoing.disk;
+    const { usedBytes } = this.#outgoingDisk.disk;
     const batchBytes = Math.min(max, Math.max(min, Math.floor(usedBytes * perUsedByte)));
     const survey =
       wantedBlocks.kind === 'different' && this.#survey ? { survey: this.#survey } : {};
     const pages =
       wantedBlocks.kind === 'dirty'
         ? { bitmap: wantedBlocks.bitmap }
-        : { contents: this.#contents, ...survey };
+        : { contents: this.#contentIndex, ...survey };
     const reader = openDiskReader({ region, socketPath: this.#socketPath, exportName, ...pages });
     this.#reader = reader;
     try {
@@ -117,7 +120,7 @@ export class NbdReader implements DiskReader {
   }
 
   #send(batch: NativePageSet): void {
-    const { disk, offer } = this.#outgoing;
+    const { disk, offer } = this.#outgoingDisk;
     if (offer.holds === 'medium' && batch.size() > 0) {
       throw new DwcpError(
         'ERR_DWCP_LOCAL_DISK',

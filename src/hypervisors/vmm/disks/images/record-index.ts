@@ -12,9 +12,9 @@ export interface IndexedImage {
 
 export class RecordIndex {
   /** The VMs whose directories have been listed. */
-  readonly vms: Set<string> = new Set();
+  readonly listedVms: Set<string> = new Set();
   /** By the path of the record. Null for one that is unreadable or just written: any image. */
-  readonly images: Map<string, IndexedImage | null> = new Map();
+  readonly imageByRecordPath: Map<string, IndexedImage | null> = new Map();
 
   /** The paths of the records that may be about one of these images. */
   find(
@@ -22,7 +22,7 @@ export class RecordIndex {
     identityOf: (file: string) => string | null,
   ): readonly string[] {
     const paths: string[] = [];
-    for (const [path, image] of this.images) {
+    for (const [path, image] of this.imageByRecordPath) {
       const identity = image && (image.identity ?? identityOf(image.file));
       if (image === null || (identity !== null && identities.has(identity))) paths.push(path);
     }
@@ -30,11 +30,11 @@ export class RecordIndex {
   }
 }
 
-const INDEXES = new Map<string, RecordIndex>();
+const INDEX_BY_DIRECTORY = new Map<string, RecordIndex>();
 
 /** Only the agent writes records, so an index that its whole process shares stays complete. */
-export function sharedIndex(directory: string): RecordIndex {
-  const index = INDEXES.get(directory) ?? new RecordIndex();
-  INDEXES.set(directory, index);
+export function sharedRecordIndex(directory: string): RecordIndex {
+  const index = INDEX_BY_DIRECTORY.get(directory) ?? new RecordIndex();
+  INDEX_BY_DIRECTORY.set(directory, index);
   return index;
 }

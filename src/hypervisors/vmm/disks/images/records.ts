@@ -10,7 +10,7 @@ import { z } from 'zod';
 import type { RecordFiles } from '../../../../ports/storage.ts';
 import type { Closable } from '../../../../ports/vmm/disk-host.ts';
 import type {
-  ImageFacts,
+  ImageFileQueries,
   ImageRecord,
   ImageRecordStore,
   StoredRecord,
@@ -18,14 +18,14 @@ import type {
 import { type Completion, succeeded } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
 import { HOST_RECORDS } from '../../../host-records.ts';
-import { identityOf, identityOrThrow, isDevice } from '../../../image-files.ts';
+import { fileIdentityOf, fileIdentityOrThrow, isDevice } from '../../../image-files.ts';
 import {
-  ifPresent,
   listRecordFiles,
   type RecordRead,
   readRecordFile,
+  valueIfPresent,
 } from '../../../record-file.ts';
-import { type RecordIndex, sharedIndex } from './record-index.ts';
+import { type RecordIndex, sharedRecordIndex } from './record-index.ts';
 
 const schema = z.object({
   vm: z.string(),
@@ -45,22 +45,22 @@ const schema = z.object({
   identity: z.string().nullish(),
 });
 
-const SUFFIX = '.json';
+const RECORD_SUFFIX = '.json';
 /** Follows the path of a record whose new content is not durable yet. */
-export const STAGED = '.staged';
+export const STAGED_SUFFIX = '.staged';
 
-export interface ImageRecordHost extends Pick<ImageFacts, 'identityOf' | 'isDevice'> {
+export interface ImageRecordHost extends Pick<ImageFileQueries, 'identityOf' | 'isDevice'> {
   readonly files: RecordFiles;
   indexOf(directory: string): RecordIndex;
   /** Whether a search also finds records that were put into a known VM's directory by hand. */
-  readonly isThorough?: boolean;
+  readonly rescansKnownVms?: boolean;
 }
 
 const THIS_HOST: ImageRecordHost = {
   files: HOST_RECORDS,
-  identityOf,
+  identityOf: fileIdentityOf,
   isDevice,
-  indexOf: sharedIndex,
+  indexOf: sharedRecordIndex,
 };
 
 export class ImageRecords implements ImageRecordStore {
@@ -80,16 +80,16 @@ export class ImageRecords implements ImageRecordStore {
   static strict(dataDir: string): ImageRecords {
     return new ImageRecords(dataDir, {
       ...THIS_HOST,
-      identityOf: identityOrThrow,
-      isThorough: true,
+      identityOf: fileIdentityOrThrow,
+      rescansKnownVms: true,
     });
   }
 
   /** For an agent that starts, so that no migration has to. Each search retries what fails here. */
   static buildIndex(dataDir: string): void {
     const records = new ImageRecords(dataDir);
-    records.#index.vms.clear();
-    records.#index.images.clear();
+    records.#index.listedVms.clear();
+    records.#index.imageByRecordPath.clear();
     attempt(() => records.#indexNewRecords());
   }
 
@@ -134,37 +134,37 @@ export class ImageRecords implements ImageRecordStore {
   #pathsOf(vm: string): readonly string[] {
     const directory = this.directoryOf(vm);
     return listRecordFiles(this.#host.files, directory)
-      .filter((name) => name.endsWith(SUFFIX))
+      .filter((name) => name.endsWith(RECORD_SUFFIX))
       .map((name) => join(directory, name));
   }
 
   #read(path: string): RecordRead<StoredRecord> {
-    const { images } = this.#index;
+    const { imageByRecordPath } = this.#index;
     const read = readRecordFile(this.#host.files, path, (text) => {
       const { identity = null, ...record } = schema.parse(JSON.parse(text));
-      images.set(path, { file: record.file, identity });
+      imageByRecordPath.set(path, { file: record.file, identity });
       return { ...record, path, identity: identity ?? this.#host.identityOf(record.file) };
     });
-    if (read.type === 'absent') images.delete(path);
-    if (read.type === 'unreadable') images.set(path, null);
+    if (read.type === 'absent') imageByRecordPath.delete(path);
+    if (read.type === 'unreadable') imageByRecordPath.set(path, null);
     return read;
   }
 
   #indexNewRecords(): void {
-    const { vms, images } = this.#index;
+    const { listedVms, imageByRecordPath } = this.#index;
     for (const vm of listRecordFiles(this.#host.files, this.#directory)) {
-      if (vms.has(vm) && !this.#host.isThorough) continue;
-      for (const path of this.#pathsOf(vm)) if (!images.has(path)) this.#read(path);
-      vms.add(vm);
+      if (listedVms.has(vm) && !this.#host.rescansKnownVms) continue;
+      for (const path of this.#pathsOf(vm)) if (!imageByRecordPath.has(path)) this.#read(path);
+      listedVms.add(vm);
     }
   }
 
   recordsOfFiles(files: readonly string[], vm?: string): readonly StoredRecord[] {
     if (vm === undefined) this.#indexNewRecords();
-    const vmRecord = vm === undefined ? null : this.of(vm);
-    if ((vmRecord?.length ?? this.#index.images.size) === 0) return [];
+    const vmRecords = vm === undefined ? null : this.of(vm);
+    if ((vmRecords?.length ?? this.#index.imageByRecordPath.size) === 0) return [];
     const identities = new Set(files.map(this.#host.identityOf));
-    return (vmRecord ?? this.#search(identities)).filter(
+    return (vmRecords ?? this.#search(identities)).filter(
       ({ identity }) => identity !== null && identities.has(identity),
     );
   }
@@ -182,7 +182,7 @@ export class ImageRecords implements ImageRecordStore {
     const path = this.#pathOf(record);
     this.createDirectory(record.vm);
     // First, because a write that fails may still have replaced the file.
-    this.#index.images.set(path, null);
+    this.#index.imageByRecordPath.set(path, null);
     this.#host.files.write(path, this.#textOf(record), 'durable');
     this.#removeOlder([record]);
   }
@@ -190,45 +190,45 @@ export class ImageRecords implements ImageRecordStore {
   writeAll(records: readonly ImageRecord[], done: Completion<void>): Closable {
     const { files } = this.#host;
     const paths = records.map((record) => this.#pathOf(record));
-    const staged = paths.map((path) => `${path}${STAGED}`);
+    const stagedPaths = paths.map((path) => `${path}${STAGED_SUFFIX}`);
     let isClosed = false;
     const close = (): void => {
-      if (!isClosed) for (const path of staged) attempt(() => files.remove(path));
+      if (!isClosed) for (const path of stagedPaths) attempt(() => files.remove(path));
       isClosed = true;
     };
-    const then =
+    const continueWith =
       (work: () => void, isLast = false): Completion<void> =>
-      (before) => {
+      (previousOutcome) => {
         if (isClosed) return;
-        const outcome = before.ok ? attempt(work) : before;
+        const outcome = previousOutcome.ok ? attempt(work) : previousOutcome;
         if (outcome.ok && !isLast) return;
         if (outcome.ok) isClosed = true;
         close();
         done(outcome);
       };
-    const finish = then(() => this.#removeOlder(records), true);
+    const finish = continueWith(() => this.#removeOlder(records), true);
     // A power loss must not leave a record whose name is durable before its content.
-    const rename = then(() => {
+    const rename = continueWith(() => {
       for (const path of paths) {
-        this.#index.images.set(path, null);
-        files.rename(`${path}${STAGED}`, path);
+        this.#index.imageByRecordPath.set(path, null);
+        files.rename(`${path}${STAGED_SUFFIX}`, path);
       }
       files.sync([...new Set(paths.map(dirname))], finish);
     });
-    const stage = then(() => {
+    const stage = continueWith(() => {
       for (const record of records) {
         this.createDirectory(record.vm);
-        files.write(`${this.#pathOf(record)}${STAGED}`, this.#textOf(record));
+        files.write(`${this.#pathOf(record)}${STAGED_SUFFIX}`, this.#textOf(record));
       }
-      files.sync(staged, rename);
+      files.sync(stagedPaths, rename);
     });
     (records.length === 0 ? done : stage)(succeeded(undefined));
     return { close };
   }
 
   #pathOf({ vm, disk, file }: ImageRecord): string {
-    const mark = createHash('sha256').update(file).digest('hex').slice(0, 8);
-    return join(this.directoryOf(vm), `${disk}-${mark}${SUFFIX}`);
+    const pathHash = createHash('sha256').update(file).digest('hex').slice(0, 8);
+    return join(this.directoryOf(vm), `${disk}-${pathHash}${RECORD_SUFFIX}`);
   }
 
   #textOf(record: ImageRecord): string {
@@ -249,10 +249,10 @@ export class ImageRecords implements ImageRecordStore {
 
   #removeFile(path: string, durability?: 'durable'): void {
     this.#host.files.remove(path, durability);
-    this.#index.images.delete(path);
+    this.#index.imageByRecordPath.delete(path);
   }
 }
 
 function newestFirst(reads: readonly RecordRead<StoredRecord>[]): readonly StoredRecord[] {
-  return reads.flatMap((read) => ifPresent(read) ?? []).sort((a, b) => b.epoch - a.epoch);
+  return reads.flatMap((read) => valueIfPresent(read) ?? []).sort((a, b) => b.epoch - a.epoch);
 }

@@ -25,13 +25,13 @@ import { PAGE_BYTES } from '../../memory.ts';
 import { PageBatches } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
-const POLL_MS = 5;
+const END_MARK_POLL_MS = 5;
 
 /**
  * The number of pages needed to send a disk's page hashes: the pages that hold the hashes, plus one
  * as an end mark. The source's start signal uses the same format, for a disk of zero pages.
  */
-function surveyPagesOf(diskPages: number): number {
+function surveyPageCount(diskPages: number): number {
   return Math.ceil(diskPages / HASHES_PER_PAGE) + 1;
 }
 
@@ -40,7 +40,7 @@ export class SurveySender {
   readonly #diskPages: number;
 
   constructor(lane: Lane, diskPages: number) {
-    this.#batches = new PageBatches(lane, surveyPagesOf(diskPages));
+    this.#batches = new PageBatches(lane, surveyPageCount(diskPages));
     this.#diskPages = diskPages;
   }
 
@@ -51,19 +51,19 @@ export class SurveySender {
    */
   async scan(image: DiskImage, secret: Uint8Array | null): Promise<void> {
     const hashes = this.#batches.region;
-    for (let first = 0; first < this.#diskPages; ) {
-      const filled = await this.#batches.begin();
-      const survey = secret === null ? null : { secret, hashes, filled };
-      first += await image.scan(first, this.#diskPages - first, survey);
-      this.#batches.send(filled);
+    for (let firstPage = 0; firstPage < this.#diskPages; ) {
+      const nonZeroPages = await this.#batches.begin();
+      const survey = secret === null ? null : { secret, hashes, filled: nonZeroPages };
+      firstPage += await image.scan(firstPage, this.#diskPages - firstPage, survey);
+      this.#batches.send(nonZeroPages);
     }
   }
 
   async end(): Promise<void> {
     await this.#batches.awaitWritten();
-    const mark = await this.#batches.begin();
-    mark.add(mark.pageCount - 1);
-    this.#batches.send(mark);
+    const endMarkerBatch = await this.#batches.begin();
+    endMarkerBatch.add(endMarkerBatch.pageCount - 1);
+    this.#batches.send(endMarkerBatch);
     await this.#batches.awaitWritten();
   }
 
@@ -79,8 +79,8 @@ export class SurveyReceiver {
   #error: DwcpError | null = null;
 
   constructor({ link, transferId, epoch, digestKey }: Lane, diskPages: number) {
-    this.#hashes = createSparseRegion(surveyPagesOf(diskPages));
-    this.#writtenPages = createPageSet(surveyPagesOf(diskPages));
+    this.#hashes = createSparseRegion(surveyPageCount(diskPages));
+    this.#writtenPages = createPageSet(surveyPageCount(diskPages));
     this.#receiver = link.receivePages(
       { transferId, epoch, digestKey, region: this.#hashes },
       ({ error }) => {
@@ -99,7 +99,7 @@ export class SurveyReceiver {
       this.#receiver.takeWrittenChunks(this.#writtenPages);
       if (this.#writtenPages.has(this.#writtenPages.pageCount - 1))
         return { hashes: this.#hashes, filled: this.#writtenPages };
-      await delay(POLL_MS);
+      await delay(END_MARK_POLL_MS);
     }
     throw this.#error;
   }

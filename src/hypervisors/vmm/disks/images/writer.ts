@@ -1,14 +1,14 @@
 /** Writes the incoming blocks of one disk to its image, on native threads. */
 import { randomBytes } from 'node:crypto';
-import { DISK_SECRET_BYTES, type DiskContents } from '../../../../native.ts';
+import { DISK_SECRET_BYTES, type DiskContentIndex } from '../../../../native.ts';
 import type { Digests } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
 import type { DiskWriter, Lane } from '../../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../../ports/vmm/disk-parameters.ts';
 import { totalPageCount } from '../../../../protocols/migration/digest-runs.ts';
-import { pagesOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
+import { blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import type { Completion, DwcpError } from '../../../../util/errors.ts';
-import { complete } from '../../../../util/promised.ts';
+import { completeFromPromise } from '../../../../util/promised.ts';
 import type { OpenImage } from './open-image.ts';
 import { SurveySender } from './survey.ts';
 
@@ -20,8 +20,8 @@ export class ImageWriter implements DiskWriter {
   readonly #pageCount: number;
   #lane: Lane | null = null;
   #receiver: PageReceiver | null = null;
-  #contents: DiskContents | null = null;
-  #survey: SurveySender | null = null;
+  #contentIndex: DiskContentIndex | null = null;
+  #surveySender: SurveySender | null = null;
   #flushedPages = 0;
   #closing: Promise<void> | null = null;
 
@@ -29,7 +29,7 @@ export class ImageWriter implements DiskWriter {
     this.backingFiles = opened.backingFiles;
     this.secret = this.#secret.toString('hex');
     this.#openImage = opened;
-    this.#pageCount = pagesOf(disk);
+    this.#pageCount = blockCountOf(disk);
   }
 
   receive(lane: Lane, onFailure: (error: DwcpError) => void): void {
@@ -38,20 +38,20 @@ export class ImageWriter implements DiskWriter {
     const transfer = { transferId, epoch, digestKey, region: image.writeRegion() };
     this.#lane = lane;
     this.#receiver = link.receivePages(transfer, ({ error }) => onFailure(error));
-    this.#contents = image.contents(this.#secret);
-    link.shareDisk?.(this.#contents);
+    this.#contentIndex = image.contents(this.#secret);
+    link.shareDisk?.(this.#contentIndex);
   }
 
-  survey(hasHashes: boolean, done: Completion<void>): void {
-    complete(async () => {
-      this.#survey = new SurveySender(this.#lane as Lane, this.#pageCount);
-      await this.#survey.scan(this.#openImage.image, hasHashes ? this.#secret : null);
-      await this.#survey.end();
+  sendBlockHashes(hasHashes: boolean, done: Completion<void>): void {
+    completeFromPromise(async () => {
+      this.#surveySender = new SurveySender(this.#lane as Lane, this.#pageCount);
+      await this.#surveySender.scan(this.#openImage.image, hasHashes ? this.#secret : null);
+      await this.#surveySender.end();
     }, done);
   }
 
   flush(done: Completion<void>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       const writtenPages = this.#receiver?.counters().writtenPages ?? 0;
       if (writtenPages === this.#flushedPages) return;
       this.#flushedPages = writtenPages;
@@ -60,11 +60,11 @@ export class ImageWriter implements DiskWriter {
   }
 
   close(done: Completion<void>): void {
-    complete(() => (this.#closing ??= this.#close()), done);
+    completeFromPromise(() => (this.#closing ??= this.#close()), done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    complete(async () => {
+    completeFromPromise(async () => {
       const { image } = this.#openImage;
       const digests = await image.digests(firstPage, pageCount);
       if (firstPage + totalPageCount(digests) === this.#pageCount) await image.forgetDigests();
@@ -73,8 +73,8 @@ export class ImageWriter implements DiskWriter {
   }
 
   async #close(): Promise<void> {
-    this.#survey?.close();
-    this.#contents?.close();
+    this.#surveySender?.close();
+    this.#contentIndex?.close();
     this.#receiver?.close();
     await this.#openImage.close();
   }

@@ -1,5 +1,5 @@
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The root of the checkout or the installed package, three levels above `dist/src/system`. */
+/** The root of the checkout or the installed package, three levels above `dist/src/util`. */
 export const checkout: string = join(dirname(fileURLToPath(import.meta.url)), '../../..');
