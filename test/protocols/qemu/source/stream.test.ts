@@ -152,10 +152,10 @@ test('a round over a dedicated connection restarts when the link comes to need t
   assert.equal(after(check({}, 1e6, 100_000)), null, 'too short to tell');
   assert.equal(after(check({}, 4e9, 4e6)), null);
   assert.equal(after(check({}, 48e6, 4e6)), 'the network carried only 11.4 MiB/s');
-  assert.equal(after(check({ isLimited: true })), 'the link has a bandwidth limit');
-  assert.equal(after(check({ isRaw: false })), 'the link compresses');
+  assert.equal(after(check({ hasBandwidthLimit: true })), 'the link has a bandwidth limit');
+  assert.equal(after(check({ sendsUnencodedPages: false })), 'the link compresses');
   const pausing = dedicated().send(STOP_AND_COPY);
-  assert.deepEqual(pausing.send(check({ isLimited: true })).results, []);
+  assert.deepEqual(pausing.send(check({ hasBandwidthLimit: true })).results, []);
 });
 
 test("a broken dedicated connection restarts the copy, but an operator's cancel does not", () => {
