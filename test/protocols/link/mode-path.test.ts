@@ -43,7 +43,7 @@ test('a link saturated for the whole interval gives a lower and an upper bound o
 });
 
 test('an interval limited by the sender is not evidence of a slow network path', () => {
-  const only = { least: 50e6, most: null };
+  const only = { lowerBound: 50e6, upperBound: null };
   const idle = second({ ...BUSY, idlePulls: 1 });
   assert.deepEqual(idle?.bytesPerSec, only, 'it found nothing to send');
   const starved = second({ ...BUSY, busyUs: 3e6 });
