@@ -10,9 +10,9 @@ for (const [moment, cleanUp, work] of [
 ]) {
   test(`cleanup runs once and to completion when a signal ${moment}`, () => {
     const script = `
-      import { cleanedUp } from ${JSON.stringify(MODULE)};
+      import { withCleanUp } from ${JSON.stringify(MODULE)};
       const interrupt = async () => process.emit('SIGTERM');
-      await cleanedUp(
+      await withCleanUp(
         async () => { ${cleanUp} await new Promise(setImmediate); console.log('clean'); },
         async () => { ${work} },
       );`;

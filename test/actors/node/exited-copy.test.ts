@@ -10,7 +10,7 @@ for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
       ref: { tell: (message: unknown) => received.push(message) },
     };
     const dependencies = {
-      guests: new Map([['vm', { isGone: true }]]),
+      guests: new Map([['vm', { hasExited: true }]]),
       sessions: { sourceOf: () => source },
     };
     new Claims(dependencies as never).guestExited('vm');

@@ -15,7 +15,7 @@ const NATIVE = new URL('../../../src/native.js', import.meta.url).href;
 const AGENT = `
 import { trackExternalProcess } from '${NATIVE}';
 const ranges = [{ address: BigInt(process.argv[2]), sizeBytes: 4096 }];
-for (;;) trackExternalProcess({ pid: Number(process.argv[1]), ranges, hasOwnTables: false }).close();`;
+for (;;) trackExternalProcess({ pid: Number(process.argv[1]), ranges, usesKvm: false }).close();`;
 
 /** Spins, because the states that it waits for last only microseconds. */
 function spinUntil(what: string, holds: () => boolean): void {

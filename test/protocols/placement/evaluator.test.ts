@@ -97,8 +97,8 @@ function tieOf(vmCount: number): fc.Arbitrary<AffinityConstraint> {
     members: some,
     others: some,
     type: fc.constantFrom('apart', 'together', 'spread', 'near'),
-    most: fc.integer({ min: 1, max: 2 }),
-    least: fc.integer({ min: 1, max: 3 }),
+    membersPerZoneMax: fc.integer({ min: 1, max: 2 }),
+    zonesMin: fc.integer({ min: 1, max: 3 }),
   }) as fc.Arbitrary<AffinityConstraint>;
 }
 
