@@ -51,8 +51,6 @@ export interface SourceDomain {
   readonly domain: Domain;
   /** Why the RAM goes through QEMU's migration stream. */
   readonly streamReason: string;
-  /** The live XML from when the domain was described, if this agent still has it. */
-  readonly describedLiveXml: string | null;
   reclaim(done: Completion<void>): void;
   destroySource(done: Completion<void>): void;
 }
@@ -94,7 +92,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const { domain } = vm;
     const { streams, later } = domain.host;
     const cookie = filteredCookieOf(options.endpoint);
-    const job = yield* beginMigrationJob(vm, options);
+    const job = yield* beginMigrationJob(domain, options);
     const files = uncopiedFiles(parseXml(readDomainLaunch(options.launch).xml), options);
     const digests = openCustomCarrier
       ? null
@@ -290,8 +288,7 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 }
 
-function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<Job> {
-  const { domain, describedLiveXml } = vm;
+function* beginMigrationJob(domain: Domain, options: OutgoingOptions): Steps<Job> {
   const { host, id } = domain;
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs =
@@ -306,7 +303,7 @@ function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<J
   const { xml } = yield* call<BeginMigrationResult>((done) =>
     job.connection.beginMigration(id, SOURCE_MIGRATE_FLAGS, done),
   );
-  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml, describedLiveXml);
+  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml);
   if (change === null) return job;
   throw domainChangedError(id.name, `its XML differs at ${change}`);
 }
