@@ -63,6 +63,8 @@ export class DomainGuest implements Guest {
   #isKilled = false;
   /** The images are asked for every second, and the XML seldom changes. */
   #cachedImages: { readonly source: string; readonly images: readonly OpenImage[] } | null = null;
+  /** Begin's XML at the last `describe`, and the live XML, which also has the backing chains. */
+  #lastDescribed: { readonly xml: string; readonly liveXml: string } | null = null;
 
   constructor(domain: Domain, arrivesDirectly = false) {
     const { name, memoryBytes } = domain.reference;
@@ -280,7 +282,9 @@ export class DomainGuest implements Guest {
     // Without the hook, libvirt could take the shared images away from the destination.
     if (domain.host.hook.problem) throw domain.host.hook.problem;
     const snapshots = yield* readSnapshots(domain);
+    const liveXml = yield* this.#xml(0);
     const { xml, cookie } = yield* this.#beginWithoutJob(snapshots);
+    this.#lastDescribed = { xml, liveXml };
     const definition = yield* this.#xml(DEFINITION_XML_FLAGS);
     const declaredShared = domain.record.sharedDisks ?? [];
     const domainLaunch = {
@@ -310,8 +314,10 @@ export class DomainGuest implements Guest {
     if (domain.record.incoming !== undefined) throw this.#migrationNotEndedError();
     domain.updateRecord({ sharedImages: sharedImagesOf(options) });
     this.#isMigrating = true;
+    const last = this.#lastDescribed;
     const vm: SourceDomain = {
       domain,
+      describedLiveXml: last !== null && last.xml === options.launch?.['xml'] ? last.liveXml : null,
       streamReason: this.memory?.reason ?? NO_DIRECT_PATH_REASON,
       reclaim: (done) => this.unfence(done),
       destroySource: (done) => this.destroySource(done),

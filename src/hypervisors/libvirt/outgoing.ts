@@ -51,6 +51,8 @@ export interface SourceDomain {
   readonly domain: Domain;
   /** Why the RAM goes through QEMU's migration stream. */
   readonly streamReason: string;
+  /** The live XML from when the domain was described, if this agent still has it. */
+  readonly describedLiveXml: string | null;
   reclaim(done: Completion<void>): void;
   destroySource(done: Completion<void>): void;
 }
@@ -92,7 +94,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const { domain } = vm;
     const { streams, later } = domain.host;
     const cookie = filteredCookieOf(options.endpoint);
-    const job = yield* beginMigrationJob(domain, options);
+    const job = yield* beginMigrationJob(vm, options);
     const files = uncopiedFiles(parseXml(readDomainLaunch(options.launch).xml), options);
     const digests = openCustomCarrier
       ? null
@@ -288,7 +290,8 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 }
 
-function* beginMigrationJob(domain: Domain, options: OutgoingOptions): Steps<Job> {
+function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<Job> {
+  const { domain, describedLiveXml } = vm;
   const { host, id } = domain;
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs =
@@ -303,7 +306,7 @@ function* beginMigrationJob(domain: Domain, options: OutgoingOptions): Steps<Job
   const { xml } = yield* call<BeginMigrationResult>((done) =>
     job.connection.beginMigration(id, SOURCE_MIGRATE_FLAGS, done),
   );
-  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml);
+  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml, describedLiveXml);
   if (change === null) return job;
   throw domainChangedError(id.name, `its XML differs at ${change}`);
 }

@@ -1,31 +1,55 @@
 /**
  * Notices a domain that was changed between its description and the start of libvirt's job.
  *
- * Begin's XML leaves out what libvirtd added by itself when it started the domain: the default DAC
- * label, and the backing chains that it read from the images. A restarted libvirtd prints both. A
- * chain that appears still counts as a change, because a block job may have caused it.
+ * Begin's XML leaves out what libvirtd added by itself when it started the domain: the backing
+ * chains that it read from the images, and the default DAC label. A restarted libvirtd no longer
+ * knows that it added them, and prints them.
  */
 
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import { formatXml, parseXml, updateElements } from './xml.ts';
+import { findAll, formatXml, parseXml, updateElements, withAttributes } from './xml.ts';
 
 const DEFAULT_DAC_LABEL = "<seclabel type='dynamic' model='dac' relabel='yes'/>\n";
 
 /**
  * Compares two results of Begin, and returns the path of the first difference, or null. The path has
- * no values, which may be passwords.
+ * no values, which may be passwords. `describedLiveXml` is the live XML from the time of
+ * `describedXml`. Without it, a backing chain that appears counts as a change.
  */
-export function findDomainChange(describedXml: string, currentXml: string): string | null {
+export function findDomainChange(
+  describedXml: string,
+  currentXml: string,
+  describedLiveXml: string | null,
+): string | null {
   if (describedXml === currentXml) return null;
-  return firstDifference(comparable(describedXml), comparable(currentXml), '/domain');
+  const [described, current] = [parseXml(describedXml), parseXml(currentXml)];
+  const hasSameChains =
+    describedLiveXml !== null &&
+    backingChains(parseXml(describedLiveXml)) === backingChains(current);
+  const comparable = (domain: XmlElement): XmlElement => {
+    // The guest's balloon changes `currentMemory` at any time.
+    const lasting = withoutDefaultDacLabel(updateElements(domain, 'currentMemory', () => null));
+    return hasSameChains
+      ? updateElements(lasting, 'devices/disk/backingStore', () => null)
+      : lasting;
+  };
+  return firstDifference(comparable(described), comparable(current), '/domain');
 }
 
-function comparable(xml: string): XmlElement {
-  // The guest's balloon changes `currentMemory` at any time.
-  const domain = updateElements(parseXml(xml), 'currentMemory', () => null);
+function withoutDefaultDacLabel(domain: XmlElement): XmlElement {
   return updateElements(domain, 'seclabel', (label) =>
     formatXml(label) === DEFAULT_DAC_LABEL ? null : label,
   );
+}
+
+/** The backing chains of all disks as one text. Only the live XML numbers their layers. */
+function backingChains(domain: XmlElement): string {
+  const withoutIndexes = (layer: XmlElement): XmlElement =>
+    updateElements(withAttributes(layer, { index: null }), 'backingStore', withoutIndexes);
+  const chains = findAll(domain, 'devices/disk').map((disk) =>
+    findAll(disk, 'backingStore').map((layer) => formatXml(withoutIndexes(layer))),
+  );
+  return JSON.stringify(chains);
 }
 
 function firstDifference(one: XmlElement, other: XmlElement, path: string): string | null {

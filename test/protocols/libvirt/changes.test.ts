@@ -19,18 +19,21 @@ const domain = (chain = '', discChain = '', label = ''): string => `<domain type
 </domain>`;
 
 const DESCRIBED = domain();
-const RESTARTED = domain('', '', LABEL);
+const LIVE = domain(CHAIN.replace("type='file'", "type='file' index='3'"), END, LABEL);
+const RESTARTED = domain(CHAIN, END, LABEL);
 
-test("neither the default DAC label nor the guest's balloon changes a domain", () => {
-  assert.equal(findDomainChange(DESCRIBED, RESTARTED), null);
+test("neither a restart of libvirtd nor the guest's balloon changes a domain", () => {
+  assert.equal(findDomainChange(DESCRIBED, RESTARTED, LIVE), null);
   const ballooned = DESCRIBED.replace('32768</currentMemory>', '16384</currentMemory>');
-  assert.equal(findDomainChange(DESCRIBED, ballooned), null);
+  assert.equal(findDomainChange(DESCRIBED, ballooned, LIVE), null);
 });
 
-test('a backing chain that appears is a change', () => {
+test('a backing chain that appears is a change, unless the domain is known to have had it', () => {
   const path = '/domain/devices/disk[1]/backingStore';
-  assert.equal(findDomainChange(DESCRIBED, domain(CHAIN, END, LABEL)), path);
-  assert.equal(findDomainChange(DESCRIBED, domain(END, END, LABEL)), path);
+  const afterBlockPull = domain(END, END, LABEL);
+  assert.equal(findDomainChange(DESCRIBED, afterBlockPull, LIVE), path);
+  assert.equal(findDomainChange(DESCRIBED, RESTARTED.replace('/base', '/other'), LIVE), path);
+  assert.equal(findDomainChange(DESCRIBED, RESTARTED, null), path);
 });
 
 test('any other change is found, also after a restart of libvirtd, and named by its path', () => {
@@ -42,5 +45,5 @@ test('any other change is found, also after a restart of libvirtd, and named by 
     ["<graphics type='vnc' passwd='secret'/>", '', 'devices/graphics'],
     ["relabel='yes'", "relabel='no'", 'seclabel'],
   ] as const)
-    assert.equal(findDomainChange(DESCRIBED, RESTARTED.replace(from, to)), `/domain/${path}`);
+    assert.equal(findDomainChange(DESCRIBED, RESTARTED.replace(from, to), LIVE), `/domain/${path}`);
 });
