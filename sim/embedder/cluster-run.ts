@@ -112,7 +112,9 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     const dependencies = {
       machines: this.machines,
       loop: () => this.loop,
-      nodes: (): readonly DwcpNode[] => world.hosts.flatMap((host) => this.node(host) ?? []),
+      // This runs after every event, and `flatMap` is several times slower.
+      nodes: (): readonly DwcpNode[] =>
+        world.hosts.map((host) => this.node(host)).filter((node) => node !== null),
     };
     const observer = new Observer(options, { ...dependencies, world });
     this.#observer = observer;

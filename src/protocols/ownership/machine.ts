@@ -82,6 +82,8 @@ export class OwnershipMachine implements Application {
   readonly histories: VmHistories;
   readonly wantedStates: WantedStates = new WantedStates();
   #vms: Map<string, VmRecord> = new Map();
+  /** The result of `list`, until a VM changes. */
+  #sortedVms: readonly VmOwnership[] | null = null;
   #lastBootByHost: Map<string, HostBoot> = new Map();
   /**
    * The highest epoch of any unregistered VM. A new VM starts above it, so a reused name never
@@ -127,7 +129,8 @@ export class OwnershipMachine implements Application {
 
   /** Sorted by name. */
   list(): readonly VmOwnership[] {
-    return sortedEntries(this.#vms).map(([, { state }]) => state);
+    this.#sortedVms ??= sortedEntries(this.#vms).map(([, { state }]) => state);
+    return this.#sortedVms;
   }
 
   get highestRetiredEpoch(): number {
@@ -228,6 +231,7 @@ export class OwnershipMachine implements Application {
   /** For a forced recovery: replaces all entries. No later epoch is `epoch` or lower. */
   replaceOwners(entries: readonly VmOwnership[], epoch: number): void {
     this.#vms = new Map(entries.map((state) => [state.vm, { state, aborted: [] }]));
+    this.#sortedVms = null;
     this.#highestRetiredEpoch = epoch;
     for (const entry of entries) {
       this.histories.onRecovered(entry);
@@ -325,6 +329,7 @@ export class OwnershipMachine implements Application {
     } else {
       this.#vms.set(command.vm, next);
     }
+    this.#sortedVms = null;
     const current = next?.state ?? null;
     if (this.isUpgraded) this.#updateHistory(command, before?.state ?? null, current);
     if (current !== before?.state) this.#onOwnershipChange(command.vm, current);
@@ -427,6 +432,7 @@ export class OwnershipMachine implements Application {
       const aborted = Array.from({ length: reader.byte() }, () => reader.name());
       this.#vms.set(state.vm, { state, aborted });
     }
+    this.#sortedVms = null;
     if (reader.isWhole) {
       this.eraVoting.bootstrap();
       this.attestations.forget(() => true);

@@ -58,6 +58,19 @@ describe('a VM in the ownership log', () => {
     assert.deepEqual(machine.apply(register), { ok: true, vm: now });
   });
 
+  it('is listed with its current owner after a command, a snapshot and a forced recovery', () => {
+    const machine = after(register);
+    const owners = () => machine.list().map(({ owner }) => owner);
+    const snapshot = machine.encode();
+    assert.deepEqual(owners(), ['a']);
+    machine.apply(claim);
+    assert.deepEqual(owners(), ['c']);
+    machine.restore(snapshot);
+    assert.deepEqual(owners(), ['a']);
+    machine.replaceOwners([], 9);
+    assert.deepEqual(owners(), []);
+  });
+
   it('belongs to the destination in the next epoch once the migration is committed', () => {
     const machine = after(register, prepare, commit);
     assert.deepEqual(machine.get('vm1'), {
