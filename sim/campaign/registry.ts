@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { ClusterScenario } from '../embedder/options.ts';
 import { correctRegister, registerScenario } from '../scenarios/register.ts';
@@ -42,8 +43,7 @@ export function loadScenarios(): Promise<readonly AnyScenario[]> {
   return Promise.all([...scenarios.values()].map((load) => load()));
 }
 
-/** The package root, relative to dist/sim/campaign. */
-const PACKAGE = new URL('../../../', import.meta.url);
+const PACKAGE = pathToFileURL(`${checkout}/`);
 
 /**
  * Loads a built-in scenario by name, or a module that exports `scenario`. A path is resolved

@@ -17,10 +17,9 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { pathToFileURL } from 'node:url';
+import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-
-const checkout: string = fileURLToPath(new URL('../../..', import.meta.url));
 
 export interface Copy {
   /** A compiled module of the copy, such as `sim/tools.js`. */
