@@ -7,7 +7,15 @@ import { until } from '../../util/until.ts';
 import { Guests } from './guests.ts';
 import { isFrozen, Operator, WITHIN_MS } from './operator.ts';
 import { judgeRestarts, type SourceView, wasCommittedTo } from './restarts.ts';
-import { type Fault, HOSTS, othersThan, pick, type Step, TAKES_HOST_DOWN } from './schedule.ts';
+import {
+  type Fault,
+  HOSTS,
+  LASTS_UNTIL_FAILOVER,
+  othersThan,
+  pick,
+  type Step,
+  TAKES_HOST_DOWN,
+} from './schedule.ts';
 import { type Reading, readUsage } from './usage.ts';
 import type { Verdict } from './verdict.ts';
 import { canFailOver, createVm, VMS, type Vm } from './vms.ts';
@@ -23,6 +31,9 @@ interface StepResult {
   /** The VM whose migration was committed to the host that went down. */
   readonly committed?: Vm | undefined;
 }
+
+/** Ends a fault that outlasts its injection. */
+type EndFault = () => Promise<void>;
 
 export class HostSoak {
   readonly guests: Guests;
@@ -105,11 +116,11 @@ export class HostSoak {
     if (migrant !== null) await this.#place(migrant, from);
     // A host is fenced only for a VM that can fail over.
     const candidates = VMS.filter((vm) => vm !== migrant && canFailOver(vm));
-    if (fault.endsWith('failover')) await this.#place(pick(draw, candidates), host);
+    if (LASTS_UNTIL_FAILOVER.includes(fault)) await this.#place(pick(draw, candidates), host);
     const residents = VMS.filter((vm) => vm !== migrant && this.guests.hostOf(vm) === host);
     if (migrant === null) {
-      await this.#inject(fault, step);
-      await this.#awaitFailover(fault, host, residents);
+      const endFault = await this.#inject(fault, step, residents);
+      await endFault?.();
       return { summary: '' };
     }
     let ending: string | null = null;
@@ -118,11 +129,11 @@ export class HostSoak {
     });
     await delay(step.share * this.operator.migrationMs(migrant));
     if (ending === null) this.operator.count('faults during a migration');
-    await this.#inject(fault, step);
+    const endFault = await this.#inject(fault, step, residents);
     const isDestinationDown = role === 'destination' && TAKES_HOST_DOWN.includes(fault);
     // Ask before a failover or a restart can give the VM another owner.
     const atOutage = isDestinationDown ? await this.#sourceView(from, migrant) : null;
-    await this.#awaitFailover(fault, host, residents);
+    await endFault?.();
     if (!this.#verdict.isFatal) await this.operator.recover();
     const isOver = (): string | null => ending ?? (this.#verdict.isFatal ? migrant.name : null);
     const summary = await until(isOver, 'the migration returns', { withinMs: WITHIN_MS });
@@ -149,7 +160,7 @@ export class HostSoak {
   }
 
   /** systemd restarts what is killed. A host that goes down is left off. */
-  async #inject(fault: Fault, step: Step): Promise<void> {
+  async #inject(fault: Fault, step: Step, residents: readonly Vm[]): Promise<EndFault | null> {
     const lab = this.#lab;
     const host = lab.host(step.host);
     switch (fault) {
@@ -157,32 +168,39 @@ export class HostSoak {
       case 'libvirtd kill': {
         const killed = await host.kill(fault === 'agent kill' ? AGENT : LIBVIRTD);
         // An idle libvirtd exits by itself.
-        return this.operator.count('processes killed', killed);
+        this.operator.count('processes killed', killed);
+        return null;
       }
       case 'link cut':
       case 'partition': {
         const peer = fault === 'link cut' ? step.peer : undefined;
         await lab.cut(host.name, peer);
         await delay(step.outageMs);
-        return await lab.heal(host.name, peer);
+        await lab.heal(host.name, peer);
+        return null;
       }
       case 'reboot':
-        return await host.shutDown('reboot');
+        await host.shutDown('reboot');
+        return null;
       case 'power cut':
+        await host.powerOff();
+        return null;
       case 'power cut until failover':
-        return await host.powerOff();
+        await host.powerOff();
+        return () => this.#awaitFailover(host.name, residents);
       case 'partition until failover':
-        return await lab.cut(host.name);
+        await lab.cut(host.name);
+        return async () => {
+          await this.#awaitFailover(host.name, residents);
+          await lab.heal(host.name);
+        };
     }
   }
 
-  /** Ends a fault that lasts until the host's VMs have failed over. */
-  async #awaitFailover(fault: Fault, host: string, residents: readonly Vm[]): Promise<void> {
-    if (!fault.endsWith('failover')) return;
+  async #awaitFailover(host: string, residents: readonly Vm[]): Promise<void> {
     const vms = residents.filter(canFailOver);
     await this.operator.awaitRunning(vms, host, this.#fenceAfterMs + WITHIN_MS);
     if (!this.#verdict.isFatal) this.operator.count('VMs failed over', vms.length);
-    if (fault === 'partition until failover') await this.#lab.heal(host);
   }
 
   #agentPid(host: string): number | undefined {

@@ -17,10 +17,17 @@ const FAULTS = [
 export type Operation = (typeof OPERATIONS)[number];
 export type Fault = (typeof FAULTS)[number];
 
+export const LASTS_UNTIL_FAILOVER: readonly Fault[] = [
+  'power cut until failover',
+  'partition until failover',
+];
+
 /** The host's VMs have to boot again after these. */
 export const TAKES_HOST_DOWN: readonly (Operation | Fault)[] = [
-  ...['reboot', 'power cut', 'power cut until failover', 'partition until failover'],
-] as const;
+  'reboot',
+  'power cut',
+  ...LASTS_UNTIL_FAILOVER,
+];
 
 export interface Step {
   readonly action: Operation | Fault;
@@ -40,7 +47,7 @@ export interface Step {
 /** Failovers take minutes and so come once. Every entry has its turn before any repeats. */
 const DECK: readonly (readonly [Operation | Fault, isDuringMigration: boolean | null])[] = [
   ...[...OPERATIONS, ...OPERATIONS].map((action) => [action, false] as const),
-  ...FAULTS.map((action) => [action, action.endsWith('failover') ? null : true] as const),
+  ...FAULTS.map((action) => [action, LASTS_UNTIL_FAILOVER.includes(action) ? null : true] as const),
   ...FAULTS.slice(0, 4).map((action) => [action, true] as const),
   ...FAULTS.slice(0, 6).map((action) => [action, null] as const),
 ];
