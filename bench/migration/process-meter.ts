@@ -1,5 +1,6 @@
 /** The processor time and private memory of the processes that take part in one migration. */
 import { readdirSync } from 'node:fs';
+import { parseStat } from '../../src/hypervisors/process-stat.ts';
 import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import { anonymousBytes } from '../endurance/growth.ts';
 
@@ -162,8 +163,6 @@ function threadIdsOf(pid: number): readonly string[] {
 
 /** Null once the process is gone. */
 function cpuMsOf(pid: number): number | null {
-  const text = readTextOrEmpty(`/proc/${pid}/stat`);
-  if (text === '') return null;
-  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-  return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
+  const stat = parseStat(readTextOrEmpty(`/proc/${pid}/stat`));
+  return stat === null ? null : stat.cpuTicks * TICK_MS;
 }

@@ -7,6 +7,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import type { OnProgress } from '../ports/vmm/progress.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 import { watchProgress } from './process-progress.ts';
+import { type ProcessStat, parseStat } from './process-stat.ts';
 
 export interface ProcessIdentity {
   readonly pid: number;
@@ -237,28 +238,10 @@ export function pollUntil(
   setImmediate(poll);
 }
 
-interface ProcessStat {
-  readonly name: string;
-  readonly state: string;
-  readonly startTicks: number;
-}
-
 function readStat(path: string): ProcessStat | null {
   try {
     return parseStat(readFileSync(path, 'utf8'));
   } catch {
     return null;
   }
-}
-
-function parseStat(text: string): ProcessStat | null {
-  // The command name in parentheses may itself contain spaces and parentheses, so look for the last
-  // `)`.
-  const nameEnd = text.lastIndexOf(')');
-  const name = text.slice(text.indexOf('(') + 1, nameEnd);
-  const fields = text.slice(nameEnd + 2).split(' ');
-  const [state, startTicks] = [fields[0], Number(fields[19])];
-  return state === undefined || !Number.isSafeInteger(startTicks)
-    ? null
-    : { name, state, startTicks };
 }

@@ -1,6 +1,7 @@
 /** Tells a process that is slow from one that hangs, by its processor time and its memory. */
 import { readFileSync } from 'node:fs';
 import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
+import { parseStat } from './process-stat.ts';
 
 interface ResourceUsage {
   readonly cpuTicks: number;
@@ -58,13 +59,10 @@ function hasProgressed(before: ResourceUsage, now: ResourceUsage): boolean {
   );
 }
 
-/** Fields 14, 15 and 24 of `stat`, which cover all threads. */
 function readResourceUsage(pid: number | null): ResourceUsage | null {
   if (pid === null) return null;
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-    return { cpuTicks: Number(fields[11]) + Number(fields[12]), residentPages: Number(fields[21]) };
+    return parseStat(readFileSync(`/proc/${pid}/stat`, 'utf8'));
   } catch {
     return null;
   }

@@ -9,6 +9,7 @@ import { createServer, type Socket } from 'node:net';
 import { uptime } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ProcessIdentity } from '../process-control.ts';
+import { parseStat } from '../process-stat.ts';
 import { readTextOrEmpty } from './find-process.ts';
 
 export interface ReadyMonitor {
@@ -76,11 +77,10 @@ function isStarting(pid: number): boolean {
     return false; // The connection attempt reports a process that is gone.
   }
   return threads.some((thread) => {
-    const stat = readTextOrEmpty(`/proc/${pid}/task/${thread}/stat`);
-    const [state, ...fields] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-    if (state !== 'R' && state !== 'D') return false;
+    const stat = parseStat(readTextOrEmpty(`/proc/${pid}/task/${thread}/stat`));
+    if (stat?.state !== 'R' && stat?.state !== 'D') return false;
     // The main thread counts as starting while it is busy. Any other thread does only if it has
-    // used no CPU time yet (fields 14 and 15 of `stat`), because a working vCPU may never sleep.
-    return thread === String(pid) || Number(fields[10]) + Number(fields[11]) === 0;
+    // used no CPU time yet, because a working vCPU may never sleep.
+    return thread === String(pid) || stat.cpuTicks === 0;
   });
 }

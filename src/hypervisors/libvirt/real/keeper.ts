@@ -3,12 +3,12 @@ import { spawn } from 'node:child_process';
 import { readFileSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
+import { assert } from '../../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { identifyProcess } from '../../process-control.ts';
+import { parseStat } from '../../process-stat.ts';
 import { allPids, readTextIfPresent } from '../../vmm/find-process.ts';
 
-/** The field `starttime` of /proc/PID/stat, counted from the one after the command's name. */
-const START_TICKS_FIELD_INDEX = 19;
 /** The environment variable that holds a keeper's label. */
 const LABEL_ENV_VARIABLE = 'DWCP_KEEPER_OF';
 
@@ -49,11 +49,9 @@ export function startKeeper(socket: Socket, label: string, done: Completion<Proc
     keeper.once('error', fail).unref();
     const { pid } = keeper;
     if (pid === undefined) return;
-    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-    const startTicks = Number(
-      stat.slice(stat.lastIndexOf(')') + 2).split(' ')[START_TICKS_FIELD_INDEX],
-    );
-    setImmediate(done, succeeded({ pid, startTicks }));
+    const stat = parseStat(readFileSync(`/proc/${pid}/stat`, 'latin1'));
+    assert(stat !== null, 'a child that has not been reaped has a start time');
+    setImmediate(done, succeeded({ pid, startTicks: stat.startTicks }));
   } catch (cause) {
     fail(cause);
   }
