@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { inspect } from 'node:util';
 import {
   allThreadsStopped,
   cephThreadIds,
@@ -53,7 +54,11 @@ test('the handover flushes every disk file that QEMU never flushes, except copie
 });
 
 test('a Ceph disk whose cache QEMU never flushes is refused, and the error names only its pool and image', async () => {
-  await assert.rejects(plan([{ ...RBD, ...UNSAFE }]), /writes to vms\/web and never flushes/);
+  await assert.rejects(plan([{ ...RBD, ...UNSAFE }]), (error: Error) => {
+    assert.doesNotMatch(inspect(error), /SECRET/);
+    assert.match(error.message, /writes to vms\/web and never flushes/);
+    return true;
+  });
 });
 
 test("the source QEMU is kept after the handover only if the destination cannot take Ceph's lock by an empty write", async () => {
@@ -61,6 +66,7 @@ test("the source QEMU is kept after the handover only if the destination cannot 
   for (const [at, top] of tops.entries()) {
     const { releases, lingers, warnings } = await plan([top, RBD]);
     assert.deepEqual([releases, lingers, warnings.length > 0], [true, at > 0, at > 0]);
+    assert.doesNotMatch(warnings.join(), /SECRET/);
   }
 });
 
