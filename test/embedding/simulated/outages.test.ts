@@ -99,8 +99,21 @@ test("a clean stop completes the node's observables, and errors on other hosts s
 });
 
 test('an agent that ignores its abort signal is killed, and the wait does not count against the time to settle', async () => {
-  const agent: Agent = () => setInterval(() => {}, 100);
-  assert.equal((await run(STOP, { agent, settled: () => true })).violation, null);
+  const lives: { abortedAtMs: number; lastTickAtMs: number }[] = [];
+  const agent: Agent = ({ id }, { signal }) => {
+    const life = { abortedAtMs: Number.NaN, lastTickAtMs: Number.NaN };
+    if (id === 'host-0') lives.push(life);
+    signal.addEventListener('abort', () => {
+      life.abortedAtMs = Date.now();
+    });
+    setInterval(() => {
+      life.lastTickAtMs = Date.now();
+    }, 100);
+  };
+  const { violation } = await run(STOP, { agent, settled: () => true });
+  const [first = assert.fail('the agent never started')] = lives;
+  const secondsUntilKilled = Math.round((first.lastTickAtMs - first.abortedAtMs) / 1_000);
+  assert.deepEqual([violation, secondsUntilKilled, lives.length], [null, 5, 2]);
 });
 
 test('a lost host is not brought back if the other hosts settle without it', async () => {
