@@ -1,8 +1,9 @@
 /** The state that the replicas of one run share: disks, client requests and checkers. */
+
+import type { Message } from '../../src/protocols/raft/data.ts';
 import { checkedTiming } from '../../src/protocols/raft/limits.ts';
 import type {
   ConfigurationChange,
-  Message,
   Raft,
   RaftLimits,
   RaftTiming,

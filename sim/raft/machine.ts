@@ -1,4 +1,4 @@
-import type { Entry } from '../../src/protocols/raft/types.ts';
+import type { Entry } from '../../src/protocols/raft/data.ts';
 import type { KvInput } from '../checkers/models.ts';
 
 /**

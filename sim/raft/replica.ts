@@ -4,20 +4,15 @@
  */
 import { hash } from 'node:crypto';
 import type { Timer } from '../../src/ports/clock.ts';
-import { createRaft } from '../../src/protocols/raft/raft.ts';
 import type {
   Configuration,
-  Effect,
   Entry,
   HardState,
-  Input,
   Message,
-  Raft,
-  Send,
   Snapshot,
-  Timed,
-  TimerId,
-} from '../../src/protocols/raft/types.ts';
+} from '../../src/protocols/raft/data.ts';
+import { createRaft } from '../../src/protocols/raft/raft.ts';
+import type { Effect, Input, Raft, Send, Timed, TimerId } from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import type { LogEnd, Replica, Vote } from '../checkers/raft/watch.ts';

@@ -2,14 +2,12 @@
  * One replica's disk, modelled as records rather than bytes for speed. Writes become durable in
  * order, in batches. A crash keeps a prefix of the pending writes.
  */
+import type { Entry, HardState, Snapshot } from '../../src/protocols/raft/data.ts';
 import type {
   Effect,
-  Entry,
-  HardState,
   Persist,
   PersistSnapshotChunk,
   Restored,
-  Snapshot,
 } from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { LabelledStream } from '../world/decisions.ts';

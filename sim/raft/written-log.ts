@@ -3,9 +3,9 @@ import type {
   Configuration,
   ConfigurationEntry,
   Entry,
-  Restored,
   Snapshot,
-} from '../../src/protocols/raft/types.ts';
+} from '../../src/protocols/raft/data.ts';
+import type { Restored } from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { LogEnd } from '../checkers/raft/watch.ts';
 

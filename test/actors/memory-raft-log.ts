@@ -5,8 +5,8 @@
 
 import type { RaftStore } from '../../sim/raft/store.ts';
 import type { SnapshotDigest } from '../../src/protocols/consensus/application.ts';
+import type { Snapshot } from '../../src/protocols/raft/data.ts';
 import type { RaftLog, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
-import type { Snapshot } from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
 import {
   type Completion,

@@ -1,6 +1,6 @@
 /** Random generators for every message that a correct replica may send. */
 import fc from 'fast-check';
-import type { Configuration, Entry, Message, Snapshot } from '../../src/protocols/raft/types.ts';
+import type { Configuration, Entry, Message, Snapshot } from '../../src/protocols/raft/data.ts';
 
 export interface Bounds {
   readonly from: number;

@@ -9,9 +9,10 @@ import {
   encodeRejections,
 } from '../../src/actors/raft/wire.ts';
 import { decodeRaft, type RaftPayload } from '../../src/actors/raft/wire-decode.ts';
+import type { Message } from '../../src/protocols/raft/data.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
-import type { Input, Message } from '../../src/protocols/raft/types.ts';
+import type { Input } from '../../src/protocols/raft/types.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import { someMessage } from './raft-wire-messages.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ReplicaOutbox } from '../../src/actors/raft/outbox.ts';
-import type { AppendRequest, Message } from '../../src/protocols/raft/types.ts';
+import type { AppendRequest, Message } from '../../src/protocols/raft/data.ts';
 
 function append(to: number, fields: Partial<AppendRequest> = {}): AppendRequest {
   const ends = { previousIndex: 7, previousTerm: 3, entries: [], commit: 7, round: 2 };

@@ -15,7 +15,8 @@ import { drawVariation } from '../../sim/raft/variation.ts';
 import { raftScenario } from '../../sim/scenarios/raft.ts';
 import { Decisions } from '../../sim/world/decisions.ts';
 import { configure } from '../../sim/world/simulate.ts';
-import type { Effect, Entry, Message, Raft, RaftTiming } from '../../src/protocols/raft/types.ts';
+import type { Entry, Message } from '../../src/protocols/raft/data.ts';
+import type { Effect, Raft, RaftTiming } from '../../src/protocols/raft/types.ts';
 import { assertFound } from './planted.ts';
 
 const small = {

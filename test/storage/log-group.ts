@@ -3,9 +3,10 @@
  */
 import assert from 'node:assert/strict';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
+import type { Message } from '../../src/protocols/raft/data.ts';
 import type { OpenedRaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
-import type { Effect, Input, Message, Raft, Send } from '../../src/protocols/raft/types.ts';
+import type { Effect, Input, Raft, Send } from '../../src/protocols/raft/types.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { digestOf, initialState, small } from './log-rig.ts';
 

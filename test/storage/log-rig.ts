@@ -3,15 +3,10 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import type { Disk } from '../../src/ports/disk.ts';
+import type { Entry, HardState, Snapshot } from '../../src/protocols/raft/data.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
-import type {
-  Entry,
-  HardState,
-  Persist,
-  Restored,
-  Snapshot,
-} from '../../src/protocols/raft/types.ts';
+import type { Persist, Restored } from '../../src/protocols/raft/types.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import type { RaftLogOptions } from '../../src/storage/raft-log/options.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';

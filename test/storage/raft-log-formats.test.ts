@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import type { Configuration, Entry } from '../../src/protocols/raft/types.ts';
+import type { Configuration, Entry } from '../../src/protocols/raft/data.ts';
 import { ByteReader } from '../../src/storage/raft-log/byte-reader.ts';
 import { ByteWriter } from '../../src/storage/raft-log/byte-writer.ts';
 import { crc32c } from '../../src/storage/raft-log/crc32c.ts';

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
-import type { Entry, Restored } from '../../src/protocols/raft/types.ts';
+import type { Entry } from '../../src/protocols/raft/data.ts';
+import type { Restored } from '../../src/protocols/raft/types.ts';
 import {
   ask,
   command,

@@ -1,4 +1,4 @@
-import type { Configuration } from '../../../src/protocols/raft/types.ts';
+import type { Configuration } from '../../../src/protocols/raft/data.ts';
 
 /**
  * True if `holds` is true for a majority of the voters, in both halves of a joint configuration.

@@ -1,4 +1,4 @@
-import type { Configuration } from '../../../src/protocols/raft/types.ts';
+import type { Configuration } from '../../../src/protocols/raft/data.ts';
 import type { RaftChecker } from './watch.ts';
 
 /**

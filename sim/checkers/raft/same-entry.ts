@@ -1,4 +1,4 @@
-import type { Entry } from '../../../src/protocols/raft/types.ts';
+import type { Entry } from '../../../src/protocols/raft/data.ts';
 
 /** Replicas pass entries by reference, so that most comparisons end at once. */
 export function sameEntry(a: Entry, b: Entry): boolean {

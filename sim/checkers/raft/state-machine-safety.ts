@@ -1,4 +1,4 @@
-import type { Entry } from '../../../src/protocols/raft/types.ts';
+import type { Entry } from '../../../src/protocols/raft/data.ts';
 import { sameEntry } from './same-entry.ts';
 import type { RaftChecker } from './watch.ts';
 

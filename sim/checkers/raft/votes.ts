@@ -1,4 +1,4 @@
-import type { HardState } from '../../../src/protocols/raft/types.ts';
+import type { HardState } from '../../../src/protocols/raft/data.ts';
 import type { RaftChecker } from './watch.ts';
 
 /**

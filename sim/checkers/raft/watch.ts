@@ -4,7 +4,7 @@ import type {
   Entry,
   HardState,
   VoteRequest,
-} from '../../../src/protocols/raft/types.ts';
+} from '../../../src/protocols/raft/data.ts';
 import type { World } from '../../world/world.ts';
 import { appliedOnce } from './applied-once.ts';
 import { commitNeverRegresses } from './commit-never-regresses.ts';

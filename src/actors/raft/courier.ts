@@ -9,8 +9,8 @@
  */
 import type { dwcp } from '#wire';
 import { STATE_LIMITS } from '../../ports/group/shared-state.ts';
+import type { SnapshotChunk } from '../../protocols/raft/data.ts';
 import type { RaftLog, SnapshotCarrier } from '../../protocols/raft/log-storage.ts';
-import type { SnapshotChunk } from '../../protocols/raft/types.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { ReplicaMessage } from './messages.ts';

@@ -2,8 +2,10 @@
  * Orders the Raft state machine's disk writes. They are issued and completed in the order in which
  * it requested them, and a message is sent only once the write that it depends on is durable.
  */
+
+import type { Message } from '../../protocols/raft/data.ts';
 import type { RaftLog, RaftWrite } from '../../protocols/raft/log-storage.ts';
-import type { Message, Send } from '../../protocols/raft/types.ts';
+import type { Send } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
 

@@ -4,9 +4,10 @@
  * promotes it.
  */
 
+import type { Configuration } from '../../protocols/raft/data.ts';
 import { founder, joiner } from '../../protocols/raft/fresh.ts';
 import type { OpenedRaftLog, OpenRaftLog } from '../../protocols/raft/log-storage.ts';
-import type { Configuration, Restored } from '../../protocols/raft/types.ts';
+import type { Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
 import type { AppliedHooks } from '../consensus/applied-log.ts';
 import {

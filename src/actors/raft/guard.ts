@@ -3,7 +3,8 @@
  * heartbeat round that never began, an acknowledgement of an entry that does not exist, or a second
  * leader in our term.
  */
-import type { Message, Persist, Restored } from '../../protocols/raft/types.ts';
+import type { Message } from '../../protocols/raft/data.ts';
+import type { Persist, Restored } from '../../protocols/raft/types.ts';
 
 export class ReplicaGuard {
   /**

@@ -7,10 +7,11 @@
 import type { Application } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
 import type { HashedData } from '../../protocols/consensus/hashing.ts';
+import type { Entry, Snapshot } from '../../protocols/raft/data.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import { logTailOf } from '../../protocols/raft/raft.ts';
 import { SessionMachine } from '../../protocols/raft/session-machine.ts';
-import type { Effect, Entry, Raft, Snapshot } from '../../protocols/raft/types.ts';
+import type { Effect, Raft } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import type { LogTail } from '../consensus/messages.ts';
 import { type ReplicaProposals, SESSION_LIMITS } from './proposals.ts';

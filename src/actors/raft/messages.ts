@@ -1,8 +1,9 @@
 /** The mailbox of a Raft replica: the commands that every engine takes, and Raft's own completions. */
 
 import type { HashedData } from '../../protocols/consensus/hashing.ts';
+import type { Snapshot } from '../../protocols/raft/data.ts';
 import type { RaftWrite } from '../../protocols/raft/log-storage.ts';
-import type { Input, Snapshot, TimerId } from '../../protocols/raft/types.ts';
+import type { Input, TimerId } from '../../protocols/raft/types.ts';
 import type { Outcome } from '../../util/errors.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
 

@@ -2,7 +2,7 @@
  * Sends a replica's messages in order. An empty append, which only carries the commit index, is
  * delayed until the next flush, because a real append often follows and makes it redundant.
  */
-import type { AppendRequest, Message, ReplicaId } from '../../protocols/raft/types.ts';
+import type { AppendRequest, Message, ReplicaId } from '../../protocols/raft/data.ts';
 
 export class ReplicaOutbox {
   readonly #transmit: (message: Message) => void;

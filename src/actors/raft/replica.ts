@@ -10,16 +10,10 @@
 
 import type { dwcp } from '#wire';
 import type { HashedData } from '../../protocols/consensus/hashing.ts';
+import type { Message, Snapshot } from '../../protocols/raft/data.ts';
 import type { RaftWrite } from '../../protocols/raft/log-storage.ts';
 import { createRaft } from '../../protocols/raft/raft.ts';
-import type {
-  Command,
-  Effect,
-  Input,
-  Message,
-  Raft,
-  Snapshot,
-} from '../../protocols/raft/types.ts';
+import type { Command, Effect, Input, Raft } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { noQuorumError, type ReplicaStatus, replicaStoppedError } from '../consensus/messages.ts';

@@ -4,8 +4,9 @@
  */
 
 import { type HashedData, hashParts, joinAndHash } from '../../protocols/consensus/hashing.ts';
+import type { Snapshot } from '../../protocols/raft/data.ts';
 import type { RaftLog } from '../../protocols/raft/log-storage.ts';
-import type { Effect, Snapshot } from '../../protocols/raft/types.ts';
+import type { Effect } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { SnapshotMetadata } from './machine.ts';

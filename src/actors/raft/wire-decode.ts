@@ -4,13 +4,8 @@
  */
 import type { dwcp } from '#wire';
 import { EMPTY_CONFIGURATION } from '../../protocols/raft/configuration/configuration.ts';
-import type {
-  Command,
-  Configuration,
-  Entry,
-  Message,
-  Snapshot,
-} from '../../protocols/raft/types.ts';
+import type { Configuration, Entry, Message, Snapshot } from '../../protocols/raft/data.ts';
+import type { Command } from '../../protocols/raft/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type ForwardRejection, REJECTION_TO_WIRE, type RejectedProposal } from './wire.ts';
 import {

@@ -5,9 +5,9 @@ import type {
   Configuration,
   Entry,
   Message,
-  RejectionCode,
   Snapshot,
-} from '../../protocols/raft/types.ts';
+} from '../../protocols/raft/data.ts';
+import type { RejectionCode } from '../../protocols/raft/types.ts';
 import { unreachable } from '../../util/assert.ts';
 
 /** The reasons for which another host's replica may reject a forwarded command. */

@@ -3,11 +3,11 @@
  * time. Snapshot indexes depend only on the log, so all replicas snapshot at the same points.
  */
 import { assert } from '../../util/assert.ts';
+import type { LogIndex } from './data.ts';
 import { entryBytes } from './entry-size.ts';
 import { answerAppliedReads } from './reads/read-release.ts';
 import { discardUnusedSnapshots } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
-import type { LogIndex } from './types.ts';
 
 export function handToStateMachine(state: ReplicaState): void {
   const { log, limits } = state;

@@ -8,9 +8,11 @@
  * These count only if all voters grant. Then no replica has a longer log, so the lost entries
  * survive nowhere, and the campaign is marked `unanimous`.
  */
+
+import type { Term } from './data.ts';
 import type { LogPosition } from './log.ts';
 import type { ReplicaState } from './state.ts';
-import type { Restored, Term } from './types.ts';
+import type { Restored } from './types.ts';
 
 /**
  * The furthest position that the log may have reached, given that the readable part ends at `last`.

@@ -5,7 +5,8 @@
  * leader restores the old one.
  */
 import { assert } from '../../util/assert.ts';
-import type { Effect, Entry, LogIndex, Persist, ReplicaId, Snapshot, Term } from './types.ts';
+import type { Entry, LogIndex, ReplicaId, Snapshot, Term } from './data.ts';
+import type { Effect, Persist } from './types.ts';
 
 /** What a completed write means for the replica. */
 export interface IssuedWrite {

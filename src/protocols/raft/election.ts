@@ -8,6 +8,7 @@
 import { isVoter } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
 import { coversLostTail } from './damage.ts';
+import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './data.ts';
 import { dropForwardedReads } from './reads/read-drop.ts';
 import { expireForwardedReads } from './reads/read-index.ts';
 import { armHeartbeat, beginHeartbeatRound, quorumContactUs } from './replication/heartbeat.ts';
@@ -15,7 +16,6 @@ import { appendAsLeader, syncPeersWithConfiguration } from './replication/leader
 import { replicateToAll } from './replication/replication.ts';
 import { becomeFollower } from './role.ts';
 import type { ReplicaState } from './state.ts';
-import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './types.ts';
 
 const CAMPAIGN_REASONS = {
   transfer: 'the leader is transferring leadership',

@@ -1,5 +1,5 @@
 /** An entry's size for every limit: its data plus an allowance for overhead. */
-import type { Entry } from './types.ts';
+import type { Entry } from './data.ts';
 
 /** Roughly the index, term, kind and framing. Makes empty commands count against the limits. */
 const ENTRY_OVERHEAD_BYTES = 24;

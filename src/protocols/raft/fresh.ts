@@ -1,6 +1,7 @@
 /** The initial state of a replica that has nothing on disk yet. */
 import { EMPTY_CONFIGURATION, votersOnly } from './configuration/configuration.ts';
-import type { Configuration, ReplicaId, Restored } from './types.ts';
+import type { Configuration, ReplicaId } from './data.ts';
+import type { Restored } from './types.ts';
 
 /** The state of an initial voter. All initial voters start with the same configuration. */
 export function founder(voters: Iterable<ReplicaId>): Restored {

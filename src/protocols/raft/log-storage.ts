@@ -1,5 +1,6 @@
 import type { Completion } from '../../util/errors.ts';
-import type { Effect, Persist, PersistSnapshotChunk, Restored, Snapshot } from './types.ts';
+import type { Snapshot } from './data.ts';
+import type { Effect, Persist, PersistSnapshotChunk, Restored } from './types.ts';
 
 /** The storage writes that the Raft state machine requests. They must be performed in order. */
 export type RaftWrite =

@@ -6,8 +6,8 @@
  *                 durable, may be sent    being written
  */
 import { assert } from '../../util/assert.ts';
+import type { Entry, LogIndex, Term } from './data.ts';
 import { entryBytes } from './entry-size.ts';
-import type { Entry, LogIndex, Term } from './types.ts';
 
 export interface LogPosition {
   readonly index: LogIndex;

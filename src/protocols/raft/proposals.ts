@@ -1,10 +1,11 @@
 /** Proposals: entries that a host asks its leader to append. */
 import { changeConfiguration } from './configuration/change.ts';
+import type { Entry } from './data.ts';
 import { entryBytes } from './entry-size.ts';
 import { appendAsLeader } from './replication/leader-log.ts';
 import { replicateToAll } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
-import type { Command, Entry, Input, RejectionCode } from './types.ts';
+import type { Command, Input, RejectionCode } from './types.ts';
 
 /**
  * Appends commands to the leader's log. Commands that are proposed together share one disk write

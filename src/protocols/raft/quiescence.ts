@@ -10,9 +10,10 @@
  * the time for which a voter rejects candidates.
  */
 import { quorumValue } from './configuration/quorum.ts';
+import type { Heartbeat, HeartbeatReply, Message } from './data.ts';
 import type { FollowerProgress } from './replication/progress.ts';
 import type { ReplicaState } from './state.ts';
-import type { Heartbeat, HeartbeatReply, Input, Message } from './types.ts';
+import type { Input } from './types.ts';
 
 /** A leader is idle after this many election timeouts without work. */
 const IDLE_AFTER_ELECTION_TIMEOUTS = 2;

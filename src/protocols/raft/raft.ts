@@ -12,6 +12,7 @@
  */
 import { assert } from '../../util/assert.ts';
 import { onApplied } from './apply.ts';
+import type { Entry } from './data.ts';
 import { onDurable } from './durable.ts';
 import { onElectionTimer, startPreVote } from './election.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
@@ -27,7 +28,7 @@ import { start } from './start.ts';
 import { ReplicaState } from './state.ts';
 import { statusOf } from './status.ts';
 import { transferLeadership } from './succession.ts';
-import type { Effect, Entry, Input, Raft, RaftOptions, Timed } from './types.ts';
+import type { Effect, Input, Raft, RaftOptions, Timed } from './types.ts';
 
 /** Creates a replica from its stored state. Its first input must be `start`. */
 export function createRaft(options: RaftOptions): Raft {

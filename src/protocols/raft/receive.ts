@@ -1,4 +1,6 @@
 /** The first checks of every message: its sender and its term. */
+
+import type { Message } from './data.ts';
 import {
   believesLeaderAlive,
   onPreVoteReply,
@@ -12,7 +14,6 @@ import { onAppendReply, onHeartbeatReply, onSnapshotReply } from './replication/
 import { becomeFollower } from './role.ts';
 import { onSnapshotChunk, onSnapshotOffer } from './snapshots/receiver.ts';
 import type { ReplicaState } from './state.ts';
-import type { Message } from './types.ts';
 
 export function receive(state: ReplicaState, message: Message): void {
   if (message.to !== state.id || message.from === state.id) return;

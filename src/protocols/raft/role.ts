@@ -1,10 +1,11 @@
 /**
  * Becomes a follower from any role, and cancels whatever the leader or candidate had in progress.
  */
+
+import type { ReplicaId, Term } from './data.ts';
 import { dropForwardedReads, dropLeaderReads } from './reads/read-drop.ts';
 import { discardUnusedSnapshots } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
-import type { ReplicaId, Term } from './types.ts';
 
 export function becomeFollower(
   state: ReplicaState,

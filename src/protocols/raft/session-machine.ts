@@ -12,7 +12,7 @@ import {
   type SessionResult,
   SessionTable,
 } from '../consensus/sessions/table.ts';
-import type { Entry, LogIndex, Term } from './types.ts';
+import type { Entry, LogIndex, Term } from './data.ts';
 
 /** What became of a proposed command. */
 export type ProposalOutcome =

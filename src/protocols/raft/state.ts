@@ -6,26 +6,13 @@ import type { RandomStream } from '../../ports/random.ts';
 import { assert } from '../../util/assert.ts';
 import { ConfigurationHistory } from './configuration/history.ts';
 import { lostTailEndOf } from './damage.ts';
+import type { Configuration, Entry, LogIndex, Message, ReplicaId, Snapshot, Term } from './data.ts';
 import { DiskQueue } from './disk-queue.ts';
 import { checkedLimits, checkedTiming } from './limits.ts';
 import { type LogPosition, RaftLog } from './log.ts';
 import { ReadQueue } from './reads/read-queue.ts';
 import type { FollowerProgress } from './replication/progress.ts';
-import type {
-  Configuration,
-  Effect,
-  Entry,
-  LogIndex,
-  Message,
-  RaftLimits,
-  RaftOptions,
-  RaftTiming,
-  ReplicaId,
-  Restored,
-  Role,
-  Snapshot,
-  Term,
-} from './types.ts';
+import type { Effect, RaftLimits, RaftOptions, RaftTiming, Restored, Role } from './types.ts';
 
 /**
  * What must be on disk before a message is sent. `term`: the current term and vote, so that a

@@ -4,10 +4,10 @@
  * arrive at any later time and voters do not wait for the lease to expire in that election.
  */
 import { assert } from '../../util/assert.ts';
+import type { ReplicaId } from './data.ts';
 import type { FollowerProgress } from './replication/progress.ts';
 import { replicateTo } from './replication/replication.ts';
 import type { ReplicaState } from './state.ts';
-import type { ReplicaId } from './types.ts';
 
 /** On an operator's request: stops accepting proposals, brings `to` up to date, then hands over. */
 export function transferLeadership(state: ReplicaState, to: ReplicaId): void {

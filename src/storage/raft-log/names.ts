@@ -1,5 +1,5 @@
 /** The files of one log on its disk. */
-import type { Snapshot } from '../../protocols/raft/types.ts';
+import type { Snapshot } from '../../protocols/raft/data.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const RAFT_LOG_DIRECTORY = 'raft/';

@@ -1,6 +1,7 @@
 /** Rebuilds the log from the records of all batches, in order. */
+
+import type { Entry, Snapshot } from '../../protocols/raft/data.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
-import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
 import type { Batch } from './formats/batch-format.ts';
 import type { LogRecord } from './formats/record-format.ts';
 import type { LogSummary } from './formats/segment-header.ts';

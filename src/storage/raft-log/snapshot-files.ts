@@ -2,8 +2,9 @@
 import type { Disk } from '../../ports/disk.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
+import type { Snapshot } from '../../protocols/raft/data.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
-import type { PersistSnapshotChunk, Snapshot } from '../../protocols/raft/types.ts';
+import type { PersistSnapshotChunk } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { createDurably } from './durable-file.ts';

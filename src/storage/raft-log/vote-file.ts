@@ -3,8 +3,9 @@
  * synced, and that doubt is unacceptable for a vote. The file holds two copies in separate blocks.
  * Both are written before one sync, so either copy alone holds every vote that was sent.
  */
+
+import type { ReplicaId, Term } from '../../protocols/raft/data.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
-import type { ReplicaId, Term } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { MAGIC_STATE, readFileHeader, writeFileHeader } from './formats/file-header.ts';
 

@@ -1,5 +1,5 @@
 /** Raft's named invariants, checked against the replicas' output, never their internal state. */
-import type { Configuration, Entry, Message } from '../../../src/protocols/raft/types.ts';
+import type { Configuration, Entry, Message } from '../../../src/protocols/raft/data.ts';
 
 export class Violation extends Error {
   readonly checker: string;

@@ -10,11 +10,8 @@ import {
   membersOf,
   votersOnly,
 } from '../../../src/protocols/raft/configuration/configuration.ts';
-import type {
-  Configuration,
-  ConfigurationChange,
-  ConfigurationMode,
-} from '../../../src/protocols/raft/types.ts';
+import type { Configuration } from '../../../src/protocols/raft/data.ts';
+import type { ConfigurationChange, ConfigurationMode } from '../../../src/protocols/raft/types.ts';
 
 const someChange: fc.Arbitrary<ConfigurationChange> = fc.record({
   op: fc.constantFrom('addVoter', 'addLearner', 'remove', 'update'),

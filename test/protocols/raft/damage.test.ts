@@ -1,8 +1,9 @@
 /** A replica whose log has a damaged tail: whom it votes for, and when it may lead. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Message } from '../../../src/protocols/raft/data.ts';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
-import type { Message, Restored } from '../../../src/protocols/raft/types.ts';
+import type { Restored } from '../../../src/protocols/raft/types.ts';
 import { alone, followersOf, SECOND, sent, statusOf, withLeader } from './scenes.ts';
 
 /** One no-op entry of term 1 remains. Up to four more entries of term 1 may have followed it. */

@@ -1,8 +1,9 @@
 /** Who leads, for how long, and what deposes a leader. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Message } from '../../../src/protocols/raft/data.ts';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
-import type { Effect, Message, Role } from '../../../src/protocols/raft/types.ts';
+import type { Effect, Role } from '../../../src/protocols/raft/types.ts';
 import { alone, followersOf, SECOND, sent, statusOf, withLeader } from './scenes.ts';
 
 test('a partitioned replica rejoins without deposing the leader', () => {

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import type { Entry } from '../../../src/protocols/raft/data.ts';
 import { RaftLog } from '../../../src/protocols/raft/log.ts';
 import { InflightWindow } from '../../../src/protocols/raft/replication/inflights.ts';
-import type { Entry } from '../../../src/protocols/raft/types.ts';
 
 const someTerms = fc.array(fc.integer({ min: 1, max: 5 }), { maxLength: 12 });
 

@@ -3,12 +3,12 @@
  * choices. Once those run out, no more faults occur and the cluster must make progress.
  */
 import { membersOf } from '../../../src/protocols/raft/configuration/configuration.ts';
+import type { Message } from '../../../src/protocols/raft/data.ts';
 import { founder, joiner } from '../../../src/protocols/raft/fresh.ts';
 import type {
   ConfigurationChange,
   Effect,
   Input,
-  Message,
   RaftLimits,
   RaftTiming,
   Timed,

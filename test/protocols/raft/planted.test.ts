@@ -1,14 +1,8 @@
 /** Every checker must be able to fail: each bug here is planted between a core and its host. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type {
-  Effect,
-  Input,
-  Message,
-  Raft,
-  RaftTiming,
-  Timed,
-} from '../../../src/protocols/raft/types.ts';
+import type { Message } from '../../../src/protocols/raft/data.ts';
+import type { Effect, Input, Raft, RaftTiming, Timed } from '../../../src/protocols/raft/types.ts';
 import { Violation } from './checkers.ts';
 import { Network } from './network.ts';
 import type { Mutation } from './test-host.ts';

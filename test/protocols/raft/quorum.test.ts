@@ -11,7 +11,7 @@ import {
 } from '../../../src/protocols/raft/configuration/configuration.ts';
 import { describe } from '../../../src/protocols/raft/configuration/describe.ts';
 import { committedIndex, voteResult } from '../../../src/protocols/raft/configuration/quorum.ts';
-import type { Configuration } from '../../../src/protocols/raft/types.ts';
+import type { Configuration } from '../../../src/protocols/raft/data.ts';
 
 const someIds = fc.uniqueArray(fc.integer({ min: 1, max: 7 }), { maxLength: 6 });
 const someConfiguration: fc.Arbitrary<Configuration> = fc

@@ -1,7 +1,7 @@
 /** An idle cluster slows its heartbeats, and still replaces a dead leader in time. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Message } from '../../../src/protocols/raft/types.ts';
+import type { Message } from '../../../src/protocols/raft/data.ts';
 import type { Network, NetworkOptions } from './network.ts';
 import { followersOf, SECOND, statusOf, withLeader } from './scenes.ts';
 import type { Mutation } from './test-host.ts';

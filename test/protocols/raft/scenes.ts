@@ -1,12 +1,8 @@
 /** Starting points for Raft tests: a single core, or a cluster with a leader. */
+
+import type { Message } from '../../../src/protocols/raft/data.ts';
 import { createRaft } from '../../../src/protocols/raft/raft.ts';
-import type {
-  Effect,
-  Message,
-  Raft,
-  RaftStatus,
-  Restored,
-} from '../../../src/protocols/raft/types.ts';
+import type { Effect, Raft, RaftStatus, Restored } from '../../../src/protocols/raft/types.ts';
 import { Network, type NetworkOptions } from './network.ts';
 import type { TestHost } from './test-host.ts';
 

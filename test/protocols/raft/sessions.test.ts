@@ -9,8 +9,8 @@ import {
   type SessionCommand,
 } from '../../../src/protocols/consensus/sessions/command.ts';
 import { SessionTable } from '../../../src/protocols/consensus/sessions/table.ts';
+import type { Entry } from '../../../src/protocols/raft/data.ts';
 import { SessionMachine } from '../../../src/protocols/raft/session-machine.ts';
-import type { Entry } from '../../../src/protocols/raft/types.ts';
 
 const LIMITS = { sessions: 3, answersPerSession: 4 };
 

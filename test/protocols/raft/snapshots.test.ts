@@ -3,9 +3,10 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Snapshot } from '../../../src/protocols/raft/data.ts';
 import { founder } from '../../../src/protocols/raft/fresh.ts';
 import { createRaft } from '../../../src/protocols/raft/raft.ts';
-import type { Effect, Input, Snapshot, Timed } from '../../../src/protocols/raft/types.ts';
+import type { Effect, Input, Timed } from '../../../src/protocols/raft/types.ts';
 import type { Network } from './network.ts';
 import { followersOf, SECOND, statusOf, withLeader } from './scenes.ts';
 import type { TestHost } from './test-host.ts';

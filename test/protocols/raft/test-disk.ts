@@ -1,7 +1,8 @@
 /** The simulator's Raft store, synced one write at a time, with methods for a test to damage it. */
 import assert from 'node:assert/strict';
 import { RaftStore, type StoreWrite } from '../../../sim/raft/store.ts';
-import type { Restored, Snapshot } from '../../../src/protocols/raft/types.ts';
+import type { Snapshot } from '../../../src/protocols/raft/data.ts';
+import type { Restored } from '../../../src/protocols/raft/types.ts';
 
 export class TestDisk extends RaftStore {
   /** Writes that were requested but are not durable yet. */

@@ -2,16 +2,16 @@
  * One host of the test network: a core, its disk, its state machine, and a record of the entries it
  * wrote.
  */
+
+import type { Entry, Snapshot } from '../../../src/protocols/raft/data.ts';
 import { createRaft } from '../../../src/protocols/raft/raft.ts';
 import type {
   Effect,
-  Entry,
   Raft,
   RaftLimits,
   RaftTiming,
   Restored,
   Send,
-  Snapshot,
 } from '../../../src/protocols/raft/types.ts';
 import type { Observed } from './checkers.ts';
 import { seededStream } from './choices.ts';

@@ -1,7 +1,7 @@
 /** A snapshot that a non-voting follower is receiving. */
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
 import { type HashedData, hashParts } from '../../../protocols/consensus/hashing.ts';
-import type { Snapshot } from '../../../protocols/raft/types.ts';
+import type { Snapshot } from '../../../protocols/raft/data.ts';
 import type { ActorContext } from '../../host/system.ts';
 import type { ReplicaMessage } from '../messages.ts';
 

@@ -5,8 +5,8 @@
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
 import { type HashedData, joinAndHash } from '../../../protocols/consensus/hashing.ts';
+import type { Entry } from '../../../protocols/raft/data.ts';
 import { entryBytes } from '../../../protocols/raft/entry-size.ts';
-import type { Entry } from '../../../protocols/raft/types.ts';
 import { entryToWire, replicaPath } from '../wire.ts';
 
 const BUFFERED_ENTRIES_MAX = 4096;

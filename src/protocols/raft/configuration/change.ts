@@ -4,12 +4,11 @@
  * needs joint consensus (Raft thesis, sections 4.1 and 4.3).
  */
 
+import type { Configuration, ReplicaId } from '../data.ts';
 import type {
-  Configuration,
   ConfigurationChange,
   ConfigurationMode,
   ConfigurationRejectionCode,
-  ReplicaId,
 } from '../types.ts';
 import { isJoint } from './configuration.ts';
 

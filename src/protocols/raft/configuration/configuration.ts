@@ -1,5 +1,5 @@
 /** A Raft configuration: the replicas and their roles. */
-import type { Configuration, ReplicaId } from '../types.ts';
+import type { Configuration, ReplicaId } from '../data.ts';
 
 const NO_REPLICAS: ReadonlySet<ReplicaId> = new Set();
 

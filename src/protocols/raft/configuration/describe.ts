@@ -1,5 +1,5 @@
 /** Renders the voters' acknowledged log indexes as a text chart, for debugging and tests. */
-import type { Configuration, ReplicaId } from '../types.ts';
+import type { Configuration, ReplicaId } from '../data.ts';
 
 /**
  * Returns one line per voter, sorted by id. A bar has one `x` for each voter that is behind this

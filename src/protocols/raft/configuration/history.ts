@@ -3,7 +3,7 @@
  * entry restores the previous one.
  */
 import { assert } from '../../../util/assert.ts';
-import type { Configuration, Entry, LogIndex } from '../types.ts';
+import type { Configuration, Entry, LogIndex } from '../data.ts';
 
 interface IndexedConfiguration {
   readonly index: LogIndex;

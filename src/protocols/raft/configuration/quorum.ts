@@ -2,7 +2,7 @@
  * Quorum arithmetic. A joint configuration needs a majority of both its incoming and its outgoing
  * voters. An empty set imposes no constraint, so a plain configuration needs no special case.
  */
-import type { Configuration, ReplicaId } from '../types.ts';
+import type { Configuration, ReplicaId } from '../data.ts';
 
 /** The state of an election. */
 export type VoteResult = 'won' | 'lost' | 'pending';

@@ -5,9 +5,11 @@
  * voters rejects other candidates for an election timeout T on its own clock. With clock drift of
  * at most r, no other leader can be elected before t + T * (1 - r) / (1 + r) on our clock.
  */
+
+import type { ReadIndexReply, ReadIndexRequest } from '../data.ts';
 import { confirmedRoundStartUs, startWaitingReads } from '../replication/heartbeat.ts';
 import type { ReplicaState } from '../state.ts';
-import type { ReadGuarantee, ReadIndexReply, ReadIndexRequest } from '../types.ts';
+import type { ReadGuarantee } from '../types.ts';
 import { rejectRead } from './read-drop.ts';
 import { answerRead } from './read-release.ts';
 

@@ -3,7 +3,8 @@
  * confirms leadership, for the leader's reply to a follower, or for the state machine to catch up.
  * The caller bounds the queue by checking `count`.
  */
-import type { LogIndex, ReadGuarantee, ReplicaId } from '../types.ts';
+import type { LogIndex, ReplicaId } from '../data.ts';
+import type { ReadGuarantee } from '../types.ts';
 
 export interface WaitingRead {
   readonly requestId: number;

@@ -1,6 +1,8 @@
 /** Answers a read once the state machine has applied its read index. */
+
+import type { LogIndex } from '../data.ts';
 import type { ReplicaState } from '../state.ts';
-import type { LogIndex, ReadGuarantee } from '../types.ts';
+import type { ReadGuarantee } from '../types.ts';
 
 export function answerRead(
   state: ReplicaState,

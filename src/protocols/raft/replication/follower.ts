@@ -1,12 +1,12 @@
 /** The follower's handling of the leader's messages: appends, heartbeats and `timeoutNow`. */
 import { assert } from '../../../util/assert.ts';
 import { repairLostTail } from '../damage.ts';
+import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../data.ts';
 import { startElection } from '../election.ts';
 import type { LogPosition } from '../log.ts';
 import { acceptQuiescence } from '../quiescence.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
-import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../types.ts';
 import { advanceFollowerCommit } from './commit.ts';
 
 /** There is one leader per term, so the sender of a leader message in our term is that leader. */

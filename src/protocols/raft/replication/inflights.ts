@@ -3,7 +3,7 @@
  * full window pauses replication until acknowledgements free it.
  */
 import { assert } from '../../../util/assert.ts';
-import type { LogIndex } from '../types.ts';
+import type { LogIndex } from '../data.ts';
 
 interface InflightAppend {
   readonly lastIndex: LogIndex;

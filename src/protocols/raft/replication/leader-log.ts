@@ -2,10 +2,10 @@
  * Appends the leader's own entries to its log and its disk. A configuration takes effect at once.
  */
 import { membersOf } from '../configuration/configuration.ts';
+import type { Configuration, Entry, LogIndex, Term } from '../data.ts';
 import { entryBytes } from '../entry-size.ts';
 import { discardUnusedSnapshots } from '../snapshots/pins.ts';
 import type { ReplicaState } from '../state.ts';
-import type { Configuration, Entry, LogIndex, Term } from '../types.ts';
 import { FollowerProgress } from './progress.ts';
 
 export type NewEntry =

@@ -8,7 +8,8 @@
  * Invariant: matchIndex < nextIndex.
  */
 import { assert } from '../../../util/assert.ts';
-import type { LogIndex, RaftLimits, ReplicaId, Snapshot } from '../types.ts';
+import type { LogIndex, ReplicaId, Snapshot } from '../data.ts';
+import type { RaftLimits } from '../types.ts';
 import { InflightWindow } from './inflights.ts';
 
 export interface SnapshotTransfer {

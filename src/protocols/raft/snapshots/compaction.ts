@@ -1,7 +1,8 @@
 /** Compacts the log once a snapshot is durable, keeping a tail for slightly lagging followers. */
 
+import type { Snapshot } from '../data.ts';
 import type { ReplicaState } from '../state.ts';
-import type { Input, Snapshot } from '../types.ts';
+import type { Input } from '../types.ts';
 import { replaceSnapshot } from './pins.ts';
 
 export function onSnapshotTaken(

@@ -2,8 +2,9 @@
  * A snapshot is retained while it is the latest, while it is being sent to a follower, or until the
  * state machine has restored it.
  */
+
+import type { Snapshot } from '../data.ts';
 import type { ReplicaState } from '../state.ts';
-import type { Snapshot } from '../types.ts';
 
 export function replaceSnapshot(state: ReplicaState, snapshot: Snapshot): void {
   const previous = state.snapshot;

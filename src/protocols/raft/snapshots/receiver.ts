@@ -6,10 +6,10 @@
  */
 
 import { repairLostTail } from '../damage.ts';
+import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../data.ts';
 import { advanceFollowerCommit } from '../replication/commit.ts';
 import { recordLeaderContact } from '../replication/follower.ts';
 import type { PartialSnapshot, ReplicaState } from '../state.ts';
-import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../types.ts';
 import { replaceSnapshot } from './pins.ts';
 
 export function onSnapshotOffer(state: ReplicaState, message: SnapshotOffer): void {

@@ -2,9 +2,11 @@
  * The leader's side of a snapshot transfer: offer it, learn how much the follower has, and send the
  * rest. Only the follower tracks progress, so a new leader with the same snapshot can resume.
  */
+
+import type { SnapshotReply } from '../data.ts';
 import type { FollowerProgress } from '../replication/progress.ts';
 import type { ReplicaState } from '../state.ts';
-import type { Input, SnapshotReply } from '../types.ts';
+import type { Input } from '../types.ts';
 import { discardUnusedSnapshots } from './pins.ts';
 
 /** Called when a follower needs entries that have been compacted. */

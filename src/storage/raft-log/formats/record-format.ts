@@ -3,8 +3,8 @@
  * seeded with the record's position, so that a misplaced record fails its check.
  */
 
+import type { Configuration, Entry, ReplicaId, Snapshot } from '../../../protocols/raft/data.ts';
 import type { LogPosition } from '../../../protocols/raft/log.ts';
-import type { Configuration, Entry, ReplicaId, Snapshot } from '../../../protocols/raft/types.ts';
 import { ByteReader } from '../byte-reader.ts';
 import type { ByteWriter } from '../byte-writer.ts';
 import { crc32c } from '../crc32c.ts';

@@ -4,9 +4,9 @@
  * existence proves that the previous segment is synced to its end.
  */
 
+import type { Snapshot } from '../../../protocols/raft/data.ts';
 import type { LogPosition } from '../../../protocols/raft/log.ts';
 import type { RaftLogIdentity } from '../../../protocols/raft/log-storage.ts';
-import type { Snapshot } from '../../../protocols/raft/types.ts';
 import type { ByteReader } from '../byte-reader.ts';
 import type { ByteWriter } from '../byte-writer.ts';
 import { corruptLogError } from '../log-error.ts';

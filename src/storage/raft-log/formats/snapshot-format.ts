@@ -2,8 +2,9 @@
  * A snapshot file: the header, the `received` count, then the data. `received` counts only bytes
  * that were synced before the count was written, so a broken transfer can safely resume there.
  */
+
+import type { Snapshot } from '../../../protocols/raft/data.ts';
 import type { RaftLogIdentity } from '../../../protocols/raft/log-storage.ts';
-import type { Snapshot } from '../../../protocols/raft/types.ts';
 import { ByteReader } from '../byte-reader.ts';
 import { ByteWriter } from '../byte-writer.ts';
 import { crc32c } from '../crc32c.ts';
