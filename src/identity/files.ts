@@ -23,6 +23,8 @@ export interface IdentityFiles {
   readonly revokedFile?: string | undefined;
   /** The CA's X.509 CRL in PEM. If absent, no CRL is checked. */
   readonly crlFile?: string | undefined;
+  /** `crlFile` need not exist yet. Once it has been read, removing it readmits nobody. */
+  readonly isCrlOptional?: boolean;
   /**
    * Fetches fresh certificates and CRLs from the host that has the CA's key, in `ca/` beside its
    * `caFile`. Needs `crlFile`, which then stays in force after its expiry.

@@ -1,6 +1,6 @@
 /** The revoked peers: those in this host's `revokedFile` and those in the CA's CRL. */
 import type { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
 import type { IdentityFiles } from './files.ts';
 import { nodeIdOf } from './node-id.ts';
@@ -47,9 +47,11 @@ export function readRevoked(
     });
   }
   if (crlFile === undefined) return new RevokedIdentities(names, null);
+  const currentList = currentRevoked?.list ?? null;
+  if (files.isCrlOptional === true && currentList === null && !existsSync(crlFile))
+    return new RevokedIdentities(names, null);
   const list = readRevocationList(crlFile, authorityPem, files.renew !== true);
-  if (currentRevoked !== null && currentRevoked.list !== null)
-    checkCrlNotOlder(crlFile, list, currentRevoked.list);
+  if (currentList !== null) checkCrlNotOlder(crlFile, list, currentList);
   return new RevokedIdentities(names, list);
 }
 
@@ -70,7 +72,7 @@ function readLinesWithoutComments(path: string): string[] {
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot read ${path}: ${errno}`, {
-      hint: "Create this file and let the agent's user read it, or correct identity.revokedFile in the configuration. It lists revoked node ids and serial numbers, one per line; it may be empty.",
+      hint: "Create this file and let dwcp's user read it, or correct identity.revokedFile in the configuration (--revoked for a relay). It lists revoked node ids and serial numbers, one per line; it may be empty.",
       errno,
       cause,
     });

@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
+import { Credentials } from '../../identity/credentials.ts';
 import { type NativePageCache, openPageCache } from '../../native.ts';
 import type { LocalConnection, LocalSockets, SocketAddress } from '../../ports/local-sockets.ts';
 import type { HostPort } from '../../ports/transport.ts';
@@ -28,7 +29,8 @@ import { type FetchAgentOwnership, withOwnershipCheck } from './gate.ts';
 const SHUTDOWN_NOTICE_MS = 100;
 
 export interface StartRelayOptions {
-  readonly identity: NodeIdentity;
+  /** Only `Credentials` can revoke a peer. */
+  readonly identity: NodeIdentity | Credentials;
   readonly peers: readonly PeerOptions[];
   /** The address on which to listen for peers. Port 0 picks any free port. */
   readonly listen: HostPort;
@@ -102,7 +104,7 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
     const report = new Router(discardingActor(), links).register('relay', relay, 'lose');
     const ports = await toPromise<ListeningPorts>((done) => {
       spawnLinks(host, {
-        nodeId: identity.nodeId,
+        nodeId: (identity instanceof Credentials ? identity.identity : identity).nodeId,
         peers,
         report,
         random,

@@ -17,7 +17,7 @@ export class ManagedProcess {
   /** Only the first call counts. The same signal to stop, sent again, ends the process at once. */
   handleSignals(agent: () => SignalTarget, logger: Logger): void {
     if (this.#removeSignalHandlers !== null) return;
-    const reload = (): void => reloadIdentity(agent(), logger);
+    const reload = (): void => reloadIdentity(() => agent().reloadIdentity(), logger);
     const stop = (signal: NodeJS.Signals): void => {
       logger.info({ signal }, 'stopping; VMs keep running');
       this.#systemd?.stopping('stopped; VMs keep running');
@@ -49,9 +49,10 @@ export class ManagedProcess {
   }
 }
 
-function reloadIdentity(agent: SignalTarget, logger: Logger): void {
+/** Answers SIGHUP: calls `reload`, and logs the outcome. */
+export function reloadIdentity(reload: () => void, logger: Logger): void {
   try {
-    agent.reloadIdentity();
+    reload();
     logger.info('reloaded the certificates');
   } catch (error) {
     logger.error({ err: error }, 'cannot reload the certificates; the previous ones stay in use');

@@ -2,7 +2,6 @@
  * `dwcp relay`: tunnels the connections of other programs, such as libvirt's migrations, between
  * two hosts.
  */
-import { dirname, join } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { FetchAgentOwnership } from '../../actors/relay/gate.ts';
 import type { Forward, StartRelayOptions } from '../../actors/relay/start.ts';
@@ -18,9 +17,9 @@ import { DwcpError } from '../../util/errors.ts';
 import { parseBytes } from '../../util/units.ts';
 import { withAgent } from '../agent-connection.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
+import type { RelayIdentityOptions } from '../relay-credentials.ts';
 
-interface RelayCommandOptions extends JsonOption {
-  readonly identity: string;
+interface RelayCommandOptions extends JsonOption, RelayIdentityOptions {
   readonly listen: string;
   readonly peer: readonly string[];
   readonly forward: readonly string[];
@@ -50,6 +49,11 @@ export function addRelayCommand(program: Command): void {
       '--identity <file>',
       'certificate from "dwcp keys issue", with its key and ca.pem in the same directory',
     )
+    .option(
+      '--crl <file>',
+      "the CA's revocation list (default: crl.pem beside the certificate, if it exists)",
+    )
+    .option('--revoked <file>', 'host names and serial numbers to refuse, one per line')
     .requiredOption('--listen <address>', 'HOST:PORT on which other relays connect')
     .option(
       '--peer <peer>',
@@ -105,18 +109,15 @@ export function addRelayCommand(program: Command): void {
 async function runRelay(options: RelayCommandOptions): Promise<void> {
   const relayOptions = await resolveRelayOptions(options);
   const { pino } = await import('pino');
-  const { Credentials } = await import('../../identity/credentials.ts');
-  const { identity } = Credentials.load({
-    certFile: options.identity,
-    keyFile: options.identity.replace(/\.pem$/, '.key.pem'),
-    caFile: join(dirname(options.identity), 'ca.pem'),
-  });
-  const name = identity.nodeId;
+  const { loadRelayCredentials, watchRelayCredentials } = await import('../relay-credentials.ts');
+  const credentials = loadRelayCredentials(options);
+  const name = credentials.identity.nodeId;
   const logger = pino({ base: { relay: name } }, pino.destination({ dest: 2, sync: true }));
+  watchRelayCredentials(credentials, logger);
   const { startRelay } = await import('../../actors/relay/start.ts');
   const relay = await startRelay({
     ...relayOptions,
-    identity,
+    identity: credentials,
     log: (fields, message) => logger.info(fields, message),
   });
   const { controlPort } = relay.ports;
