@@ -17,7 +17,10 @@ test('an actor message to a host on release 35eca741 fails with an error naming 
   const isLinked = () => node.peers().some(({ connected }) => connected);
   await until(() => isLinked() && node.group().leader, 'both releases elect a leader');
 
-  const older = { code: 'ERR_DWCP_FEATURE', message: /on host-a failed: .* older release/ };
+  const older = {
+    code: 'ERR_DWCP_FEATURE',
+    message: /on host-a failed: .* a release before 0\.2\.0/,
+  };
   await assert.rejects(notesOf(node, 'host-a'), older);
   node.actor(probe, 'host-a').tell({ verb: 'echo' });
   await until(() => faults.some(({ code }) => code === older.code));

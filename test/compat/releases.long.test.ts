@@ -145,7 +145,9 @@ test('a cluster on release 35eca741 is upgraded host by host while VMs run, and 
   await group.start('host-a', program);
   for (const host of ['host-a', 'host-b'] as const) {
     await statusOnce(host, `${host} says why there is no link`, ({ peers }) =>
-      peers.some(({ problem }) => problem?.message.includes('"host-a" runs an older release')),
+      peers.some(({ problem }) =>
+        problem?.message.includes('"host-a" runs a release before 0.2.0'),
+      ),
     );
   }
   assert.equal((await group.status('host-a')).group.appliedIndex, 0);

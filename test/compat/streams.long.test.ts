@@ -10,7 +10,7 @@ test('opening a stream to a host on release 35eca741 fails as soon as the link i
   context.after(() => group.close());
   await group.start('host-a', program);
   await using node = await group.embed('host-c');
-  const older = { code: 'ERR_DWCP_FEATURE', message: /host-a runs an older release/ };
+  const older = { code: 'ERR_DWCP_FEATURE', message: /host-a runs a release before 0\.2\.0/ };
   await assert.rejects(node.streams.open('host-a', 'x', { timeoutMs: 120_000 }), older);
   await assert.rejects(node.streams.open('host-a', 'x'), older);
 });

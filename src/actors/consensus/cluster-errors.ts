@@ -12,8 +12,12 @@ const REJOIN_HINT = 'start its agent with an empty data directory and "group: { 
  * The error for a peer whose dwcp release is too old for this cluster. The peer is sent the message
  * but not the hint, so the message itself says what to do.
  */
-export function olderReleaseError(peer: string, identity: string): DwcpError {
-  const what = `"${peer}" runs an older release of dwcp, and cluster ${identity} uses a newer data format: upgrade dwcp on "${peer}"`;
+export function olderReleaseError(
+  peer: string,
+  identity: string,
+  neededRelease: string,
+): DwcpError {
+  const what = `"${peer}" runs a release before ${neededRelease}, and cluster ${identity} uses a newer data format: upgrade dwcp on "${peer}"`;
   return new DwcpError('ERR_DWCP_VERSION', what, {
     hint: 'A cluster cannot be downgraded once all its hosts have been upgraded.',
   });

@@ -186,7 +186,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
     const format = this.#log?.machine.upgrade.format ?? 3;
     const isTooOld = introduction && (introduction.format ?? 3) < format;
-    return refusal ?? (isTooOld ? olderReleaseError(peer, this.identity ?? '') : null);
+    return refusal ?? (isTooOld ? olderReleaseError(peer, this.identity ?? '', '0.3.0') : null);
   }
 
   tell(event: PeerEvent): TellResult {
@@ -256,7 +256,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   #validateIntroduction(peer: string, introduction: IntroducedHost | null): DwcpError | null {
     const own = this.#ownIntroduction();
     if (introduction === null) {
-      return own.identity === null ? null : olderReleaseError(peer, own.identity);
+      return own.identity === null ? null : olderReleaseError(peer, own.identity, '0.2.0');
     }
     if (areSiblingClusters(own, introduction)) return siblingClusterError(own.host, peer);
     if (isSuccessorCluster(introduction, own))

@@ -7,7 +7,7 @@ export const EMBEDDER_FEATURE = 'embedder';
 export function olderReleaseError(peer: string, missingFeature: 'actors' | 'streams'): DwcpError {
   return new DwcpError(
     'ERR_DWCP_FEATURE',
-    `${peer} runs an older release of dwcp, which does not support ${missingFeature}`,
+    `${peer} runs a release before 0.2.0, which does not support ${missingFeature}`,
     { hint: `Upgrade dwcp on ${peer}.` },
   );
 }

@@ -42,7 +42,7 @@ export function summarizeVerification(
 function reasonNotCompared({ verify }: MigrationParameters, isPostcopy: boolean): string {
   if (isPostcopy) return 'post-copy ran the VM before all of its memory had arrived';
   if (verify === 'off') return 'the comparison was off';
-  return 'the destination runs an older release that cannot compare after the switchover; --verify strict compares before it';
+  return 'the destination runs a release before 0.2.0, which cannot compare after the switchover; upgrade it, or compare before the switchover with --verify strict';
 }
 
 /**

@@ -50,7 +50,7 @@ function unfinishedMigrationsError(dataDir: string, keys: readonly string[]): Dw
   const keyList = keys.slice(0, KEYS_IN_ERROR_MAX).join(', ');
   const more =
     keys.length > KEYS_IN_ERROR_MAX ? ` and ${keys.length - KEYS_IN_ERROR_MAX} more` : '';
-  const what = `the data directory ${dataDir} has migrations that an earlier version of dwcp did not finish: ${keyList}${more}`;
+  const what = `the data directory ${dataDir} has migrations that a version of dwcp before 0.1.0 did not finish: ${keyList}${more}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: 'Nothing was changed. Run that version on all hosts until its migrations have ended, then start this one.',
   });

@@ -267,7 +267,7 @@ function awaitingVotersError(missing: number, total: number): DwcpError {
 }
 
 function olderReleaseError(hosts: readonly string[]): DwcpError {
-  const what = `cannot restore the backup: the older release on ${hosts.join(', ')} would start VMs that nobody has confirmed to be off`;
+  const what = `cannot restore the backup: a release before 0.2.0 on ${hosts.join(', ')} would start VMs that nobody has confirmed to be off`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Upgrade dwcp there first.' });
 }
 

@@ -120,7 +120,7 @@ function* checkClaimedShared(
   const warning = (file: string, why: string): string =>
     `${displayName(file)} is not proven to be the same volume on ${from} and ${to}: ${why}`;
   if (route.isOlder) {
-    const why = `${to} runs an older release of dwcp`;
+    const why = `${to} runs a release before 0.3.0; upgrade dwcp there`;
     const volumes = yield* identifyVolumes(host, files);
     return { unproven: [], warnings: volumes.map(({ file }) => warning(file, why)) };
   }
@@ -197,7 +197,7 @@ function notSharedError(
 }
 
 function cannotCompareError({ from, to }: MigrationRoute, file: string): DwcpError {
-  const what = `${to} runs an older release of dwcp, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${displayName(file)}`;
+  const what = `${to} runs a release before 0.3.0, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${displayName(file)}`;
   return new DwcpError('ERR_DWCP_FEATURE', what, {
     hint: `Upgrade dwcp on ${to}, or copy the disk to a new file and overwrite nothing.`,
   });

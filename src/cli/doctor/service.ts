@@ -41,7 +41,7 @@ function checkUnit(unit: Partial<Record<UnitProperty, string>>, isPackaged: bool
     const replaceCommand = isPackaged
       ? `mv ${LOCAL_AGENT_UNIT_PATH} ${LOCAL_AGENT_UNIT_PATH}.old`
       : writeUnitsCommand;
-    const what = `in ${LOCAL_UNIT_DIRECTORY} is from an older release, and hides a failed start`;
+    const what = `in ${LOCAL_UNIT_DIRECTORY} is from a release before 0.3.0, and hides a failed start`;
     return problem(what, replaceCommand, 'systemctl reenable dwcp', RESTART_COMMAND);
   }
   if (unit.ActiveState === 'failed' || unit.SubState === 'auto-restart') {

@@ -331,7 +331,7 @@ function recordWasRunning(domain: Domain, wasRunning: boolean): void {
   if (outgoing === undefined)
     throw new DwcpError(
       'ERR_DWCP_STORAGE',
-      `the note on the migration of "${domain.id.name}" is gone`,
+      `the stored record of "${domain.id.name}" no longer lists its outgoing migration`,
     );
   domain.updateRecord({ outgoing: { ...outgoing, wasRunning } });
 }

@@ -57,7 +57,7 @@ const LINK_LOST_REFUSAL = refusal(
 );
 const PEER_TOO_OLD_REFUSAL = refusal(
   'ERR_DWCP_FEATURE',
-  'that host runs an older release of dwcp, without actors',
+  'that host runs a release before 0.2.0, which does not support actors',
 );
 const MALFORMED_FRAME_REFUSAL = refusal('ERR_DWCP_PROTOCOL', 'that host sent a malformed frame');
 

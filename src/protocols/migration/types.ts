@@ -328,7 +328,7 @@ export function isReattachable(parameters: MigrationParameters): boolean {
 
 /** The log message for a peer whose release cannot compare pages by keyed hash. */
 export function crcFallbackMessage(host: string): string {
-  return `${host} runs an older release, so pages are compared by CRC32C, which misses some differences`;
+  return `${host} runs a release before 0.2.0, so pages are compared by CRC32C, which misses some differences; upgrade dwcp there`;
 }
 
 export function recordKey(kind: MigrationRecord['kind'], id: string): string {

@@ -57,6 +57,6 @@ export function streamError(
 }
 
 export function headerUnsupportedError(peer: string): DwcpError {
-  const what = `${peer} runs an older release of dwcp, which does not support the header of a stream`;
+  const what = `${peer} runs a release before 0.3.0, which does not support the header of a stream`;
   return new DwcpError('ERR_DWCP_FEATURE', what, { hint: `Upgrade dwcp on ${peer}.` });
 }

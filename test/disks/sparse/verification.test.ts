@@ -93,6 +93,6 @@ test('a disk above 8 TiB is refused for an older destination, with an error that
   checkDiskSizesForPeer('b', [LARGE_DISKS_FEATURE], large);
   assert.throws(
     () => checkDiskSizesForPeer('b', [], large),
-    /above 8(\.0+)? TiB, the limit of the older release on b/,
+    /above 8(\.0+)? TiB, the limit on b, which runs a release before 0\.3\.0/,
   );
 });

@@ -62,7 +62,7 @@ test('an incoming domain is given shared RAM by default, and each exception repo
     [{ live: "<devices><hostdev type='pci'/></devices>" }, /bypassing QEMU/],
     [{ live: '<devices><shmem/></devices>' }, /shmem/],
     [{ isMerged: true }, /KSM/],
-    [{ isMerged: null }, /older release/],
+    [{ isMerged: null }, /a release before 0\.3\.0/],
     [{ canTrackWrites: false }, /Linux 6.7/],
     [{ freeMemoryBytes: GIB - 1 }, /memory has/],
   ] as const) {

@@ -66,7 +66,7 @@ export function queueFullError(what: string): DwcpError {
 }
 
 export function olderReleaseError(hosts: readonly string[]): DwcpError {
-  const what = `documents are not available while an older release of dwcp runs on ${hosts.join(', ')}`;
+  const what = `documents are not available while a release before 0.2.0 runs on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
   });

@@ -276,7 +276,7 @@ function dryRunTimeoutError({ guestName, options, sourceCheck }: DryRun): DwcpEr
       ? [guestName, 'See the state of the VM with: dwcp vm list']
       : [
           options.to,
-          'Its agent may be busy, or too old to support --check. The migration itself may still work.',
+          'Its agent may be busy, or run release 0.1.0, which does not support --check. The migration itself may still work.',
         ];
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',

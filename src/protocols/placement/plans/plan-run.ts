@@ -257,7 +257,7 @@ export class PlanRun {
   #tryBegin({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
     if (awaitsCutover(this.#plan) && findHostFacts(cluster, from)?.canHold !== true) {
       const problem = deferredProblem(
-        `"${from}" runs an older release, which cannot hold a migration`,
+        `"${from}" runs a release before 0.2.0, which cannot hold a migration; upgrade dwcp there`,
       );
       this.#change(vm, { problem });
       return false;

@@ -24,7 +24,7 @@ export function checkDiskSizesForPeer(
   if (features === null || features.includes(LARGE_DISKS_FEATURE)) return;
   const disk = disks.find(({ sizeBytes }) => sizeBytes > LEGACY_DISK_BYTES_MAX);
   if (disk === undefined) return;
-  const what = `disk "${disk.name}" cannot be copied: its size is above ${formatBytes(LEGACY_DISK_BYTES_MAX)}, the limit of the older release on ${to}`;
+  const what = `disk "${disk.name}" cannot be copied: its size is above ${formatBytes(LEGACY_DISK_BYTES_MAX)}, the limit on ${to}, which runs a release before 0.3.0`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Upgrade dwcp on ${to}. If both hosts can access this disk, pass --disk ${disk.name}=shared.`,
   });

@@ -62,7 +62,7 @@ const NO_DIRECT_OFFER_REASON =
   'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
 
 const UNCOMPRESSED_STREAM_REASON =
-  "uncompressed, because the destination's release is older or its agent may not write to QEMU's memory";
+  "uncompressed, because the destination runs a release before 0.3.0 or its agent may not write to QEMU's memory";
 
 export function chooseDataPath(facts: DataPathFacts): DataPath {
   const { directPathObstacle, prepared } = facts;
