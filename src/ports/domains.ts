@@ -95,6 +95,8 @@ export interface LocalDomain extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved'
   readonly isActive: boolean;
   /** The overlays of an active domain's disks, as found before `xml` was read. Absent if unknown. */
   readonly overlays?: readonly DomainOverlay[] | undefined;
+  /** The shared disks in this host's record of an active domain. Absent if it can read no record. */
+  readonly recordedSharedDisks?: readonly string[] | undefined;
   readonly autostart: boolean;
 }
 

@@ -32,6 +32,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     reviewOrphans: () => hypervisor.reviewOrphans(),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     findQemu: host.findQemu,
+    notes: host.notes,
     findUnmetNeeds: host.findUnmetNeeds,
     checkXml: host.checkXml,
     checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),

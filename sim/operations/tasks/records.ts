@@ -43,6 +43,7 @@ export function* damageRecord(op: Operator, entry: CatalogVm): Script {
   }
   const runsHere = site.copies.of(vm).some(({ process }) => process.simHost === host);
   if (!isDeleted || !path.includes('/domains/') || !runsHere || entry.spec.kind !== 'qemu') return;
+  // The manual does not ask for this, but an operator may do it all the same.
   const options = { name: vm, sharedDisks: entry.spec.sharedDisks };
   const adopted = yield* op.run(host, { type: 'adoptDomain', options });
   site.world.sometimes('a domain was adopted again after its record was deleted', adopted.ok);

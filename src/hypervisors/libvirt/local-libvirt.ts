@@ -42,6 +42,7 @@ export interface LocalLibvirtDependencies
   readonly hook: DomainHook;
   readonly findUnmetNeeds: FindUnmetNeeds;
   readonly findQemu: DomainHost['findQemu'];
+  readonly notes: Pick<DomainHost['notes'], 'read'>;
   readonly watchStart?: DomainHost['watchStart'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
@@ -91,7 +92,7 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {
-    const { isSaved, wasActive, clock, overlays } = this.#dependencies;
+    const { isSaved, wasActive, clock, overlays, notes } = this.#dependencies;
     // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
     const mayExist = attempt(() => this.isPresent() || wasActive(name) || isSaved(name));
     if (!(mayExist.ok && mayExist.value))
@@ -102,7 +103,10 @@ export class HostLibvirt implements LocalLibvirt {
     const read: typeof done = (outcome) => {
       const domain = outcome.ok ? outcome.value : null;
       attempt(() => overlays?.search(name, domain?.isActive ? writtenFiles(domain) : []));
-      done(domain?.isActive ? succeeded({ ...domain, overlays: found }) : outcome);
+      if (!domain?.isActive) return done(outcome);
+      const record = notes.read(name);
+      const recordedSharedDisks = record === null ? undefined : (record.sharedDisks ?? []);
+      done(succeeded({ ...domain, overlays: found, recordedSharedDisks }));
     };
     this.#run(read, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);

@@ -162,6 +162,23 @@ test("releasing a domain restores libvirt's autostart setting, unless its restor
   assert.equal(last(), 'ok');
 });
 
+test("a running domain's record takes its shared disks from the log, unless the log may be wrong", () => {
+  const scene = sceneOf('a', 'a');
+  scene.processes = ['d'];
+  const fix = (recordedSharedDisks?: readonly string[]): string | undefined => {
+    const local = read({ isActive: true, recordedSharedDisks });
+    const all = steps(new ReconcileDomain('d', scene.known), BEGIN, local);
+    if (all[1] !== 'catchUp') return all[1];
+    return steps(new ReconcileDomain('d', scene.known), BEGIN, local, DONE, local)[3];
+  };
+  assert.equal(fix([]), 'recordSharedDisks');
+  assert.equal(fix(['/nfs', '/withdrawn']), 'recordSharedDisks');
+  assert.equal(fix(['/nfs']), 'ok');
+  assert.equal(fix(undefined), 'ok');
+  scene.log.documents.overwrite('vm/d', JSON.stringify({ unconfirmed: 'restored' }));
+  assert.equal(fix([]), 'ok');
+});
+
 test("libvirt's definitions are reconciled with the log only after the host has caught up with the log", () => {
   const fix = (scene: Scene, local: VmInput): string | undefined => {
     const all = steps(new ReconcileDomain('d', scene.known), BEGIN, local, DONE, local);

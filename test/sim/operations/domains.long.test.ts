@@ -41,8 +41,11 @@ type Story = (scene: Scene) => Script;
 
 const PASSED = 'story: passed';
 
-/** Plays `story` on the domain `cache`, which has shared RAM and no disk whose lock could help. */
-function finding(story: Story): string {
+/**
+ * Plays `story` on a domain with shared RAM. `cache` has no disk whose lock could help, and `db` has a
+ * shared one.
+ */
+function finding(story: Story, domain: 'cache' | 'db' = 'cache'): string {
   const onRun = ({ site }: OperationsRun): void => {
     const op = new Operator(site, 'test');
     function* script(): Script {
@@ -50,7 +53,7 @@ function finding(story: Story): string {
       // Only the story's own faults may strike.
       site.isCalm = true;
       yield* op.sleep(1.5);
-      const vm = site.vms.find(({ name }) => name === 'cache') ?? assert.fail();
+      const vm = site.vms.find(({ name }) => name === domain) ?? assert.fail();
       const owner = op.hostOf(vm.name) ?? assert.fail();
       yield* story({ site, op, vm, owner, other: site.world.hostAt(owner.index + 1) });
       yield* op.sleep(6);
@@ -59,7 +62,8 @@ function finding(story: Story): string {
     }
     perform(site.world, script(), () => {});
   };
-  const scenario = operationsScenario({ features: ['domains', 'sharedRam'], onRun });
+  const disks = domain === 'db' ? (['sharedDisk'] as const) : [];
+  const scenario = operationsScenario({ features: ['domains', 'sharedRam', ...disks], onRun });
   const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 60_000_000 } };
   const { violation } = simulate(scenario, { seed: 1, hosts: 3, ...idle });
   return `${violation?.checker}: ${violation?.message}`;
@@ -242,6 +246,29 @@ describe('a libvirt domain in the operations scenario', () => {
       yield* scene.op.sleep(10);
     };
     proves(story, /x-ignore-shared on/, [SimRecordFiles.prototype, 'write', assumingNothing]);
+  });
+
+  it('migrates on a declared shared disk without an identity, although its record was lost', () => {
+    const story: Story = function* (scene) {
+      const { site, op, vm, owner, other } = scene;
+      // Otherwise the hosts would prove that they share it, and need no declaration.
+      (storageOf(owner).find('/shared/db.raw') ?? assert.fail()).kind = 'nameless';
+      site.machine(owner).stopAgent(500_000);
+      storageOf(owner).records.remove(recordPath(scene));
+      yield* op.sleep(10);
+      const options = { to: other.name };
+      const migrated = yield* op.run(owner, { type: 'migrate', vm: vm.name, options });
+      if (!migrated.ok) site.world.violate('story', migrated.error.message);
+    };
+    assert.equal(finding(story, 'db'), PASSED);
+    const skipping = (perform: HostDomains['perform']): HostDomains['perform'] =>
+      function (this: HostDomains, vm, action, answer) {
+        if (action.type === 'recordSharedDisks') answer(succeeded({ type: 'done' }));
+        else perform.call(this, vm, action, answer);
+      };
+    planted(HostDomains.prototype, 'perform', skipping, () =>
+      assert.match(finding(story, 'db'), /not declared shared/),
+    );
   });
 
   for (const isDeleted of [false, true]) {

@@ -224,6 +224,8 @@ export class HostDomains {
         );
       case 'putDomain':
         return this.#put(vm, action.domain, done);
+      case 'recordSharedDisks':
+        return this.#recordSharedDisks(vm, action.spec, done);
       case 'guardDomain':
         return this.hookList.add(action.uuid, action.adopter, done);
       case 'attachDomain':
@@ -261,7 +263,7 @@ export class HostDomains {
   #put(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
     const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
-    const { definitions, ports } = this.#dependencies;
+    const { definitions } = this.#dependencies;
     const { unconfirmed } = definitions.get(vm) ?? {};
     const definition = {
       spec: accepted.value,
@@ -272,10 +274,14 @@ export class HostDomains {
     const isKnown = this.domainKnowledge.get(vm) !== null;
     const written: Completion<void> = (put) => {
       if (!put.ok || !isKnown) return done(put);
-      const id = { name: vm, uuid: spec.uuid };
-      done(attempt(() => ports.domains?.declareShared?.(id, spec.sharedDisks)));
+      this.#recordSharedDisks(vm, spec, done);
     };
     definitions.put(vm, definition, written, isKnown ? 'upkeep' : 'operator');
+  }
+
+  #recordSharedDisks(vm: string, { uuid, sharedDisks }: DomainSpec, done: Completion<void>): void {
+    const libvirt = this.#dependencies.ports.domains;
+    done(attempt(() => libvirt?.declareShared?.({ name: vm, uuid }, sharedDisks)));
   }
 
   /** `registered` lets libvirt go on with a start that an operator gave it. */

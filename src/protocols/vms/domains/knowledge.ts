@@ -28,6 +28,8 @@ export type DomainAction =
   | { readonly type: 'setAutostart'; readonly autostart: boolean }
   /** Writes the definition to the log. */
   | { readonly type: 'putDomain'; readonly domain: LoggedDomain }
+  /** Writes the definition's shared disks to this host's record of the running domain. */
+  | { readonly type: 'recordSharedDisks'; readonly spec: DomainSpec }
   /** Makes this host's hook ask about the UUID. */
   | { readonly type: 'guardDomain'; readonly uuid: string; readonly adopter: string }
   /** Registers this host as the owner of the running domain, and manages it. */

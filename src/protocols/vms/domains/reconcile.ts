@@ -129,7 +129,12 @@ export class ReconcileDomain extends Procedure<Phase, void> {
       return { type: 'putDomain', domain: { spec: current, autostart } };
     }
     // libvirt would try it at boot, before any agent can answer the hook.
-    return local.autostart ? { type: 'setAutostart', autostart: false } : null;
+    if (local.autostart) return { type: 'setAutostart', autostart: false };
+    // Migrations go by the record, which may have replaced a lost one or missed an adoption.
+    const { recordedSharedDisks = spec.sharedDisks } = local;
+    const isRecordCurrent =
+      JSON.stringify(recordedSharedDisks) === JSON.stringify(spec.sharedDisks);
+    return isRecordCurrent ? null : { type: 'recordSharedDisks', spec };
   }
 }
 
