@@ -4,6 +4,9 @@ import { it } from 'node:test';
 import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { buildStartNonce } from '../../src/protocols/ownership/upgrade.ts';
+import { founder } from '../../src/protocols/raft/fresh.ts';
+import { logTailOf } from '../../src/protocols/raft/raft.ts';
+import type { Restored } from '../../src/protocols/raft/types.ts';
 import { applyForcedRecovery } from '../../src/protocols/recovery/plan.ts';
 import { absentHosts, isEpochFromRecovery } from '../../src/protocols/recovery/record.ts';
 import { refusalToRecover } from '../../src/protocols/recovery/refusal.ts';
@@ -12,6 +15,7 @@ import {
   markAsUnconfirmed,
   unconfirmedStartError,
 } from '../../src/protocols/recovery/unconfirmed.ts';
+import { alone } from '../protocols/raft/scenes.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd', 'e'];
 const PARAMETERS = {
@@ -127,4 +131,64 @@ it('recovery is refused if there is a quorum, another host has a longer log, or 
   assert.match(refusal(survivor('b', { lastIndex: 10 })), /Run on b/);
   assert.match(refusal(survivor('b', { linked: ['a', 'd'] })), /"d" is not off/);
   assert.match(refusal(survivor('b', { isRecovering: true })), /another recovery/);
+});
+
+const ALL_FIVE = [1, 2, 3, 4, 5];
+
+/** What a Raft replica reports that starts from `stored`. The hosts a to e have the ids 1 to 5. */
+function voter(host: string, stored: Restored): Survivor {
+  const { election } = logTailOf(alone(stored, HOSTS.indexOf(host) + 1), 0);
+  return survivor(host, { election });
+}
+
+function changingVoters(from: readonly number[], to: readonly number[]): Restored {
+  const stored = founder(to);
+  const configuration = { ...stored.snapshot.configuration, votersOutgoing: new Set(from) };
+  return { ...stored, snapshot: { ...stored.snapshot, configuration } };
+}
+
+function verdict(machine: OwnershipMachine, local: Survivor, ...peers: Survivor[]): string {
+  return refusalToRecover(local, peers, machine)?.message ?? 'allowed';
+}
+
+it("recovery counts Raft's voters, not a promotion that only the host table has", () => {
+  const [a, b] = [voter('a', founder([1, 2, 4, 5])), voter('b', founder([1, 2, 4, 5]))];
+  const promoted = survivor('c', { lastTerm: 0 });
+  assert.equal(verdict(logOf(), a, b, promoted), 'allowed');
+  assert.match(verdict(logOf(), a, b, promoted, survivor('d')), /3 of its 4 voters/);
+});
+
+it('during a change of voters, recovery is refused only for a majority of both the old and the new', () => {
+  const joint = changingVoters([1, 4, 5], ALL_FIVE);
+  const among = (...peers: string[]): string =>
+    verdict(logOf(), voter('a', joint), ...peers.map((host) => voter(host, joint)));
+  assert.equal(among('b', 'c'), 'allowed');
+  assert.equal(among('d'), 'allowed');
+  assert.match(among('b', 'd'), /3 of its 5 voters/);
+});
+
+it('recovery is refused if a removed host that still votes completes a quorum', () => {
+  const machine = logOf({ type: 'dismiss', host: 'c', isFenced: false });
+  const stored = founder(ALL_FIVE);
+  const [a, b, c] = [voter('a', stored), voter('b', stored), voter('c', stored)];
+  assert.match(verdict(machine, a, b, c), /3 of its 5 voters/);
+});
+
+it('recovery is refused if hosts with a shorter log can elect a leader among the old voters', () => {
+  const a = { ...voter('a', changingVoters([1, 2, 3], [1, 4, 5])), lastIndex: 10 };
+  const [b, c] = [voter('b', founder([1, 2, 3])), voter('c', founder([1, 2, 3]))];
+  assert.match(verdict(logOf(), a, b, c), /has a quorum/);
+  assert.equal(verdict(logOf(), a, b), 'allowed');
+});
+
+it('recovery does not count a voter whose damaged log keeps it from voting', () => {
+  const intact = founder(ALL_FIVE);
+  const torn = (damagedIndex: number): Restored => ({ ...intact, damagedIndex, damagedTerm: 2 });
+  const withThird = (stored: Restored): string =>
+    verdict(logOf(), voter('a', intact), voter('b', intact), voter('c', stored));
+  assert.equal(withThird({ ...intact, voteDamaged: true }), 'allowed');
+  assert.equal(withThird(torn(10)), 'allowed');
+  assert.match(withThird(torn(9)), /3 of its 5 voters/);
+  const peers = HOSTS.slice(1).map((host) => voter(host, torn(10)));
+  assert.match(verdict(logOf(), voter('a', torn(10)), ...peers), /5 of its 5 voters/);
 });

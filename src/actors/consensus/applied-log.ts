@@ -98,10 +98,10 @@ export class AppliedLog {
     return { era: this.machine.eraVoting.era.number, index: this.#now.appliedIndex };
   }
 
-  /** The position of the last entry of this host's log, which may not be committed. */
-  end(): Pick<LogTail, 'lastTerm' | 'lastIndex'> {
-    const { lastTerm = 0, lastIndex = this.#now.appliedIndex } = this.#now.tail?.() ?? {};
-    return { lastTerm, lastIndex };
+  /** The end of this host's log, which may not be committed. */
+  end(): Omit<LogTail, 'applyTo'> {
+    const { lastTerm = 0, lastIndex = this.#now.appliedIndex, election } = this.#now.tail?.() ?? {};
+    return { lastTerm, lastIndex, election };
   }
 
   /**

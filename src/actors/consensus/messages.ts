@@ -6,6 +6,7 @@
 import type { dwcp } from '#wire';
 import type { Application } from '../../protocols/consensus/application.ts';
 import type { DepartureFacts } from '../../protocols/consensus/departure.ts';
+import type { ElectionState } from '../../protocols/consensus/election-state.ts';
 import type { ReadGuarantee, Role } from '../../protocols/consensus/replica.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 
@@ -60,6 +61,7 @@ export interface ReadPoint {
 export interface LogTail {
   readonly lastTerm: number;
   readonly lastIndex: number;
+  readonly election: ElectionState | undefined;
   /** Brings another application to the state after the last entry. */
   readonly applyTo: (application: Application) => void;
 }

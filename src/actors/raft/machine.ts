@@ -57,13 +57,13 @@ export class ReplicaMachine {
   }
 
   tail(raft: Raft): LogTail {
-    const { lastTerm, lastIndex, entries } = logTailOf(raft, this.appliedIndex);
+    const { lastTerm, lastIndex, entries, election } = logTailOf(raft, this.appliedIndex);
     const applyTo = (application: Application): void => {
       const copy = new SessionMachine(application, SESSION_LIMITS);
       copy.restore(this.#sessions.encode());
       copy.apply(entries);
     };
-    return { lastTerm, lastIndex, applyTo };
+    return { lastTerm, lastIndex, election, applyTo };
   }
 
   work(work: MachineWork): void {

@@ -57,6 +57,12 @@ type Context = ActorContext<RecovererMessage>;
 const countSchema = z.number().int().min(0);
 const nameSchema = z.string().min(1).max(255);
 const vmEpochSchema = z.object({ vm: nameSchema, epoch: countSchema.max(2 ** 32) });
+const electionSchema = z.object({
+  voterSets: z.array(z.array(countSchema).min(1)).min(1).max(2),
+  isEligible: z.boolean(),
+  isVoteDamaged: z.boolean(),
+  lostTailEnd: z.object({ term: countSchema, index: countSchema }).nullable(),
+});
 const inquiryMessageSchema = z.object({
   /** Random, so that an answer to an earlier inquiry is ignored. */
   id: nameSchema,
@@ -67,6 +73,7 @@ const inquiryMessageSchema = z.object({
       appliedIndex: countSchema,
       lastTerm: countSchema,
       lastIndex: countSchema,
+      election: electionSchema.optional(),
       leader: nameSchema.nullable(),
       linked: z.array(nameSchema),
       isRecovering: z.boolean(),

@@ -5,6 +5,7 @@
  * vote, only once its term and vote are durable. Otherwise it could crash and campaign in the same
  * term with a shorter log.
  */
+import type { ElectionState } from '../consensus/election-state.ts';
 import { isVoter } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
 import { coversLostTail } from './damage.ts';
@@ -22,6 +23,18 @@ const CAMPAIGN_REASONS = {
   majority: 'a quorum granted the pre-vote',
   unanimous: 'all voters granted the pre-vote, despite a corrupt log tail',
 } as const;
+
+/** Undefined for a joining replica that knows no voter yet. */
+export function electionStateOf(state: ReplicaState): ElectionState | undefined {
+  const { voters, votersOutgoing } = state.configuration;
+  if (voters.size === 0) return undefined;
+  return {
+    voterSets: [[...voters], [...votersOutgoing]].filter((ids) => ids.length > 0),
+    isEligible: isEligibleCandidate(state),
+    isVoteDamaged: state.voteDamaged,
+    lostTailEnd: state.lostTailEnd,
+  };
+}
 
 export function onElectionTimer(state: ReplicaState): void {
   state.electionTimerFired();

@@ -11,10 +11,11 @@
  * - disk-queue: which writes are durable, and which messages wait for them
  */
 import { assert } from '../../util/assert.ts';
+import type { ElectionState } from '../consensus/election-state.ts';
 import { onApplied } from './apply.ts';
 import type { Entry } from './data.ts';
 import { onDurable } from './durable.ts';
-import { onElectionTimer, startPreVote } from './election.ts';
+import { electionStateOf, onElectionTimer, startPreVote } from './election.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
 import { wakeIfNeeded } from './quiescence.ts';
 import { startRead } from './reads/read-index.ts';
@@ -43,17 +44,21 @@ const stateByRaft = new WeakMap<Raft, ReplicaState>();
 
 export interface RaftTail extends Pick<ReplicaState['log'], 'lastTerm' | 'lastIndex'> {
   readonly entries: readonly Entry[];
+  readonly election: ElectionState | undefined;
 }
 
 /** The entries after an index, committed or not. None if they were compacted away. */
 export function logTailOf(raft: Raft, afterIndex: number): RaftTail {
-  const log = stateByRaft.get(raft)?.log;
-  assert(log !== undefined, 'the raft comes from createRaft');
+  const state = stateByRaft.get(raft);
+  assert(state !== undefined, 'the raft comes from createRaft');
+  const { log } = state;
+  const election = electionStateOf(state);
   const { firstIndex, lastIndex, lastTerm } = log;
-  if (afterIndex + 1 < firstIndex) return { lastTerm: 0, lastIndex: afterIndex, entries: [] };
+  if (afterIndex + 1 < firstIndex)
+    return { lastTerm: 0, lastIndex: afterIndex, entries: [], election };
   const length = Math.max(0, lastIndex - afterIndex);
   const entries = Array.from({ length }, (_, at) => log.at(afterIndex + 1 + at));
-  return { lastTerm, lastIndex, entries };
+  return { lastTerm, lastIndex, entries, election };
 }
 
 function step(state: ReplicaState, input: Timed<Input>): readonly Effect[] {

@@ -17,8 +17,7 @@ import {
   RECOVERY_OPERATOR,
   recoveryRecordOf,
 } from './record.ts';
-import { isOriginalMember } from './refusal.ts';
-import type { SurvivingCopy, Survivor } from './survivors.ts';
+import { isOriginalMember, type SurvivingCopy, type Survivor } from './survivors.ts';
 
 /** Far more changes of owner than a survivor can have missed. Epochs have 32 bits on the wire. */
 const RECOVERY_EPOCH_JUMP = 1_000_000;

@@ -1,18 +1,10 @@
 /** Decides whether a host may force a recovery, from what it and the hosts that it reaches know. */
 import { DwcpError } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import { directoryIdOf } from '../ownership/upgrade.ts';
-import type { Survivor } from './survivors.ts';
+import { findReachableQuorum } from './election.ts';
+import { hasNewerLog, isOriginalMember, type Survivor } from './survivors.ts';
 
 const RECOVER_COMMAND = 'dwcp group recover --host-is-fenced';
-
-/** False for a reinstalled host, which has the name of a member but none of its records. */
-export function isOriginalMember(
-  { host, directoryId }: Survivor,
-  lastState: OwnershipMachine,
-): boolean {
-  return directoryIdOf(lastState.bootOf(host)?.nonce ?? '') === directoryId;
-}
 
 /** `lastState` is the state at the end of the log of `localSurvivor`. */
 export function refusalToRecover(
@@ -32,13 +24,10 @@ export function refusalToRecover(
   const hasLog = localSurvivor.lastIndex > 0 || localSurvivor.lastTerm > 0;
   if (!hasLog || !lastState.isUpgraded || !isOriginalMember(localSurvivor, lastState))
     return noUsableLogError(localSurvivor.host);
-  const voters = lastState.hosts.voters();
-  const reachableVoters = all.filter(
-    (each) => voters.includes(each.host) && isOriginalMember(each, lastState),
-  );
-  if (2 * reachableVoters.length > voters.length) {
+  const quorum = findReachableQuorum(all, lastState);
+  if (quorum !== null) {
     return stillHasQuorumError(
-      `${reachableVoters.length} of its ${voters.length} voters are reachable`,
+      `${quorum.reachableCount} of its ${quorum.voterCount} voters are reachable`,
     );
   }
   const isAbsent = (host: string): boolean =>
@@ -53,14 +42,6 @@ export function refusalToRecover(
     );
   }
   return null;
-}
-
-/** Raft's comparison of two logs, except that what a host has applied is certainly committed. */
-function hasNewerLog(peer: Survivor, localSurvivor: Survivor): boolean {
-  if (peer.era !== localSurvivor.era) return peer.era > localSurvivor.era;
-  if (peer.appliedIndex > localSurvivor.lastIndex) return true;
-  if (localSurvivor.appliedIndex > peer.lastIndex) return false;
-  return (peer.lastTerm - localSurvivor.lastTerm || peer.lastIndex - localSurvivor.lastIndex) > 0;
 }
 
 export function pbftUnsupportedError(): DwcpError {

@@ -1,5 +1,9 @@
 /** What the surviving hosts tell each other before a forced recovery. */
 
+import type { ElectionState } from '../consensus/election-state.ts';
+import type { OwnershipMachine } from '../ownership/machine.ts';
+import { directoryIdOf } from '../ownership/upgrade.ts';
+
 /** A process of a VM on a surviving host. */
 export interface SurvivingCopy {
   readonly vm: string;
@@ -16,6 +20,8 @@ export interface Survivor {
   /** The end of the host's log, committed or not. A host without a log has the term 0. */
   readonly lastTerm: number;
   readonly lastIndex: number;
+  /** Absent if the host has no Raft replica, or runs an older release. */
+  readonly election?: ElectionState | undefined;
   readonly leader: string | null;
   readonly linked: readonly string[];
   /** An operator is running `dwcp group recover` on this host too. */
@@ -23,4 +29,20 @@ export interface Survivor {
   readonly copies: readonly SurvivingCopy[];
   /** The VMs that the log gives to this host, and whose process is known to have ended. */
   readonly ended: readonly { readonly vm: string; readonly epoch: number }[];
+}
+
+/** False for a reinstalled host, which has the name of a member but none of its records. */
+export function isOriginalMember(
+  { host, directoryId }: Survivor,
+  lastState: OwnershipMachine,
+): boolean {
+  return directoryIdOf(lastState.bootOf(host)?.nonce ?? '') === directoryId;
+}
+
+/** Raft's comparison of two logs, except that what a host has applied is certainly committed. */
+export function hasNewerLog(peer: Survivor, other: Survivor): boolean {
+  if (peer.era !== other.era) return peer.era > other.era;
+  if (peer.appliedIndex > other.lastIndex) return true;
+  if (other.appliedIndex > peer.lastIndex) return false;
+  return (peer.lastTerm - other.lastTerm || peer.lastIndex - other.lastIndex) > 0;
 }

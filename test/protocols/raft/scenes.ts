@@ -8,8 +8,8 @@ import type { TestHost } from './test-host.ts';
 
 export const SECOND = 1_000_000;
 
-export function alone(restored: Restored): Raft {
-  const raft = createRaft({ id: 1, restored, random: { below: () => 0 } });
+export function alone(restored: Restored, id: number = 1): Raft {
+  const raft = createRaft({ id, restored, random: { below: () => 0 } });
   raft.step({ type: 'start', nowUs: 0 });
   return raft;
 }

@@ -1,0 +1,82 @@
+/**
+ * Predicts whether the surviving hosts can elect a leader, by the rules of `raft/election.ts`.
+ *
+ * The host table cannot tell. Raft's configuration follows it some entries later, and needs a
+ * majority of both the old and the new voters on the way. A voter with a damaged log may also be
+ * reachable and yet withhold its vote.
+ */
+
+import type { ElectionState } from '../consensus/election-state.ts';
+import { hasMajority } from '../consensus/quorum.ts';
+import type { OwnershipMachine } from '../ownership/machine.ts';
+import { isAtOrBeyond } from '../raft/damage.ts';
+import { hasNewerLog, isOriginalMember, type Survivor } from './survivors.ts';
+
+export interface ReachableQuorum {
+  readonly reachableCount: number;
+  readonly voterCount: number;
+}
+
+interface Elector {
+  readonly id: number;
+  readonly survivor: Survivor;
+  readonly state: ElectionState;
+}
+
+/** Null if no survivor can win an election. `lastState` is the state after the newest log. */
+export function findReachableQuorum(
+  survivors: readonly Survivor[],
+  lastState: OwnershipMachine,
+): ReachableQuorum | null {
+  const electors = electorsOf(survivors, lastState);
+  const winner = electors.find((candidate) => canWin(candidate, electors));
+  if (winner === undefined) return null;
+  const voters = new Set(winner.state.voterSets.flat());
+  const reachableCount = electors.filter(({ id }) => voters.has(id)).length;
+  return { reachableCount, voterCount: voters.size };
+}
+
+/**
+ * A host may report no state for the current log: it has no replica yet, is still in an earlier
+ * era, or runs an older release. It then counts as undamaged, and as having the voters of the
+ * newest log that is known. If none is, the host table must do.
+ */
+function electorsOf(
+  survivors: readonly Survivor[],
+  lastState: OwnershipMachine,
+): readonly Elector[] {
+  const { hosts } = lastState;
+  const era = Math.max(...survivors.map((each) => each.era));
+  const reportOf = (survivor: Survivor): ElectionState | undefined =>
+    survivor.era === era ? survivor.election : undefined;
+  // A removed host votes until Raft's configuration has dropped it too.
+  const members = survivors.filter((each) =>
+    hosts.wasDismissed(each.host) ? reportOf(each) : isOriginalMember(each, lastState),
+  );
+  const reporters = members.filter(reportOf);
+  const newest = reporters.find((each) => !reporters.some((other) => hasNewerLog(other, each)));
+  const voterSets = newest?.election?.voterSets ?? [
+    hosts.voters().flatMap((host) => hosts.numberOf(host) ?? []),
+  ];
+  return members.flatMap((survivor) => {
+    const id = hosts.numberOf(survivor.host);
+    if (id === null) return [];
+    const isEligible = voterSets.flat().includes(id);
+    const assumed = { voterSets, isEligible, isVoteDamaged: false, lostTailEnd: null };
+    return { id, survivor, state: reportOf(survivor) ?? assumed };
+  });
+}
+
+function canWin({ survivor, state }: Elector, electors: readonly Elector[]): boolean {
+  if (!state.isEligible || state.isVoteDamaged) return false;
+  const granting = electors.filter(
+    (each) => !each.state.isVoteDamaged && !hasNewerLog(each.survivor, survivor),
+  );
+  const isUnanimous = state.voterSets.flat().every((id) => granting.some((each) => each.id === id));
+  if (isUnanimous || state.lostTailEnd !== null) return isUnanimous;
+  const last = { term: survivor.lastTerm, index: survivor.lastIndex };
+  const intactVotes = granting.flatMap(({ id, state: { lostTailEnd } }) =>
+    lostTailEnd === null || isAtOrBeyond(last, lostTailEnd) ? id : [],
+  );
+  return state.voterSets.every((voters) => hasMajority(voters, (id) => intactVotes.includes(id)));
+}
