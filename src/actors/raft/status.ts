@@ -1,4 +1,5 @@
 /** The status of a replica, with hosts by name. */
+import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { isJoint } from '../../protocols/raft/configuration/configuration.ts';
 import type { RaftStatus } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -55,6 +56,7 @@ export class ReplicaStatusReporter {
     const missing = contactsAllVoters
       ? voterNames.filter((host) => this.#isMissing(host, nowUs))
       : [];
+    const voterSets = [configuration.voters, configuration.votersOutgoing].map(hostNamesOf);
     return {
       group,
       self,
@@ -68,7 +70,7 @@ export class ReplicaStatusReporter {
       appliedIndex: raft.appliedIndex,
       waitingProposals: waiting.count,
       waitingBytes: waiting.bytes,
-      problem: problemOf(phase, raft, voterNames.length, missing),
+      problem: problemOf(phase, raft, voterSets, missing),
     };
   }
 
@@ -92,15 +94,18 @@ export function haltedError(haltReason: string | null): DwcpError {
 function problemOf(
   phase: ReplicaStatus['phase'],
   raft: RaftStatus,
-  voters: number,
+  voterSets: readonly (readonly string[])[],
   missing: readonly string[],
 ): string | null {
   if (phase === 'halted') return `this host's consensus service has stopped: ${raft.halted}`;
   if (phase === 'loading') return 'this host is still loading the cluster state from its disk';
   if (raft.leader !== null) return null;
   if (missing.length === 0) return 'no leader is elected yet';
-  const reachableCount = voters - missing.length;
   const unreachableText = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} unreachable`;
-  if (2 * reachableCount > voters) return `no leader is elected yet; ${unreachableText}`;
-  return `no quorum: ${unreachableText}, and ${reachableCount} of ${voters} voters are not enough`;
+  const isReachable = (host: string): boolean => !missing.includes(host);
+  // During a change of voters, the old ones and the new ones each need a majority.
+  const short = voterSets.find((voters) => voters.length > 0 && !hasMajority(voters, isReachable));
+  if (short === undefined) return `no leader is elected yet; ${unreachableText}`;
+  const reachableCount = short.filter(isReachable).length;
+  return `no quorum: ${unreachableText}, and ${reachableCount} of ${short.length} voters are not enough`;
 }
