@@ -122,7 +122,12 @@ export function describeMigrationChange(
 ): string | null {
   const isSame = (before ? displayedStateOf(before) : 'waiting') === displayedStateOf(now);
   if (isSame && (before ?? now).to === now.to) return null;
-  return describePlannedMigration(now);
+  const { problem } = now;
+  if (!before || before.to === now.to || now.state !== 'waiting' || problem === null)
+    return describePlannedMigration(now);
+  // The problem is why the destination changed, so it does not belong on the line of the new one.
+  const line = describePlannedMigration({ ...now, problem: null });
+  return `${problem.code}: ${problem.message}\n${line}`;
 }
 
 export function describeHeldPlan({ id, moves: migrations, stays }: Plan): string {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { describeMigrationChange } from '../../../src/cli/plan-display.ts';
 import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { cluster, host, migrationFacts, planned, vm } from './scene.ts';
 
@@ -162,4 +163,18 @@ test('a VM refused by its destination gets another host, although its source sti
     run.step({ type: 'beat', nowUs: (beat + 1) * 250_000, cluster: now }),
   );
   assert.deepEqual([first, ...orders].map((order) => order?.to).sort(), ['b', 'c']);
+});
+
+test("a destination's refusal is not shown as that of the next destination", () => {
+  const idle = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 9), host('c', 9)]);
+  const run = PlanRun.begin(planned(idle, EMPTY_A), 'ann');
+  run.step({ type: 'beat', nowUs: 0, cluster: idle });
+  const [before] = run.plan.moves;
+  const problem = { code: 'ERR_DWCP_NOT_MOUNTED', message: '/vms is not mounted', hint: null };
+  run.step({ type: 'report', vm: 'v1', report: { type: 'failed', problem } });
+  run.step({ type: 'beat', nowUs: 250_000, cluster: idle });
+  assert.deepEqual(
+    describeMigrationChange(before, run.plan.moves[0] ?? assert.fail())?.split('\n'),
+    ['ERR_DWCP_NOT_MOUNTED: "v1" cannot migrate to "b": /vms is not mounted', 'v1 a -> c waiting'],
+  );
 });

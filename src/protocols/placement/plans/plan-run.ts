@@ -254,7 +254,7 @@ export class PlanRun {
    * Starts the migration if it is legal now. Otherwise it waits while other migrations may still
    * make it legal, and then gets another destination or fails.
    */
-  #tryBegin({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
+  #tryBegin({ vm, from, to, problem: lastProblem }: PlannedMove, cluster: Cluster): boolean {
     if (awaitsCutover(this.#plan) && findHostFacts(cluster, from)?.canHold !== true) {
       const problem = deferredProblem(
         `"${from}" runs a release before 0.2.0, which cannot hold a migration; upgrade dwcp there`,
@@ -272,7 +272,13 @@ export class PlanRun {
       if (next === undefined && isBusy && !isStuck) return false;
       this.#change(
         vm,
-        next === undefined ? { state: 'failed' } : { to: next, estimate: undefined },
+        next === undefined
+          ? { state: 'failed' }
+          : {
+              to: next,
+              problem: lastProblem && formerDestinationProblem(vm, to, lastProblem),
+              estimate: undefined,
+            },
       );
       return false;
     }
@@ -380,6 +386,15 @@ function unverifiedProblem(vm: string, from: string): PlacementProblem {
   const message = `"${from}" fell silent before it reported whether "${vm}" arrived unchanged`;
   const hint = `Once ${from} is back, see the result there with: dwcp migrations`;
   return { code: 'ERR_DWCP_OUTCOME_UNKNOWN', message, hint };
+}
+
+/** A refusal need not name its host, and the migration now shows another one. */
+function formerDestinationProblem(
+  vm: string,
+  host: string,
+  refusal: PlacementProblem,
+): PlacementProblem {
+  return { ...refusal, message: `"${vm}" cannot migrate to "${host}": ${refusal.message}` };
 }
 
 function updatedMigration(migration: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
