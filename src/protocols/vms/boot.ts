@@ -10,7 +10,7 @@ import { shellQuote } from '../../util/input/name.ts';
 import { diskConflictRefusal } from './disk-writers.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
-import { isRestartWanted } from './restart/wanted.ts';
+import { isRestartWanted, lastRunEnd } from './restart/wanted.ts';
 
 /**
  * The action that boots the VM from `spec`. It notes the current version of the VM's definition and
@@ -36,7 +36,7 @@ export function hostUnavailableRefusal({
  */
 export function refusalToStartProcess(
   vm: string,
-  { spec, version, isRestart }: BootAction,
+  { spec, version, isRestart, yieldsToStop }: BootAction,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
@@ -44,10 +44,20 @@ export function refusalToStartProcess(
   const hostRefusal = hostUnavailableRefusal(knowledge);
   if (hostRefusal !== null && !isClaimed) return hostRefusal;
   if (isRestart && !isRestartWanted(vm, knowledge)) return restartNoLongerWantedError(vm);
+  const stopRefusal = yieldsToStop ? stoppedRefusal(vm, knowledge) : null;
+  if (stopRefusal !== null) return stopRefusal;
   if (knowledge.bootVersion(vm) === version) return diskConflictRefusal(vm, spec, knowledge);
   const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
+  });
+}
+
+/** For a start that began before the VM was stopped. Null if no stop has come. */
+export function stoppedRefusal(vm: string, knowledge: HostKnowledge): DwcpError | null {
+  if (lastRunEnd(vm, knowledge)?.ending !== 'stopped') return null;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was stopped while it was starting`, {
+    hint: `Nothing was started. If it should run: dwcp vm start ${shellQuote(vm)}`,
   });
 }
 

@@ -151,6 +151,8 @@ export interface BootAction {
   readonly version: string;
   /** No operator asked for this boot, so a stop that comes first prevents it. */
   readonly isRestart?: true;
+  /** `vm stop` succeeds for a VM whose last run ended unasked, so it must prevent this boot too. */
+  readonly yieldsToStop?: boolean;
   /** The epoch of a failover's claim. From now on the VM should run, even if this boot fails. */
   readonly failoverEpoch?: number;
   /** A `check` came first, so the VM is registered without delay. */

@@ -95,7 +95,10 @@ class Boot extends Procedure<BootPhase, void> {
       case 'catchingUp': {
         const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
         if (!spec.ok) return this.fail(spec.error);
-        return this.enter('booting', bootAction(this.vm, spec.value, this.knowledge));
+        return this.enter('booting', {
+          ...bootAction(this.vm, spec.value, this.knowledge),
+          yieldsToStop: wouldStopChangeState(this.vm, this.knowledge),
+        });
       }
       case 'booting':
         return this.succeed();

@@ -5,7 +5,7 @@ import { assert } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
-import { restartNoLongerWantedError } from './boot.ts';
+import { restartNoLongerWantedError, stoppedRefusal } from './boot.ts';
 import { secondCopyRefusal } from './choice.ts';
 import { APPLY_TIMEOUT_MS, notConfirmedError } from './errors.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
@@ -17,7 +17,7 @@ import {
   type VmEffects,
   type VmInput,
 } from './procedure.ts';
-import { isRestartWanted } from './restart/wanted.ts';
+import { isRestartWanted, wouldStopChangeState } from './restart/wanted.ts';
 
 type Phase =
   | 'catchingUp'
@@ -51,6 +51,8 @@ export class Start extends Procedure<Phase, VmPlace> {
   /** The host that is being asked, and then boots the VM. */
   #candidateHost = '';
   #hasSyncedDefinition = false;
+  /** As in `BootAction`. The next host cannot tell that a stop came while an earlier one prepared. */
+  #yieldsToStop = false;
 
   /** `failedOn` makes it a restart, which avoids the hosts that could not boot the VM. */
   constructor(
@@ -81,6 +83,7 @@ export class Start extends Procedure<Phase, VmPlace> {
       case 'following':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
+        this.#yieldsToStop ||= wouldStopChangeState(vm, knowledge);
         const needs = knowledge.needsOf(vm);
         return needs.ok ? this.enter('surveying', { type: 'survey' }) : this.fail(needs.error);
       }
@@ -135,6 +138,8 @@ export class Start extends Procedure<Phase, VmPlace> {
     const [vm, owner] = [this.vm, this.#owner];
     if (this.#failedHosts && !isRestartWanted(vm, this.knowledge))
       return this.fail(restartNoLongerWantedError(vm));
+    const stopRefusal = this.#yieldsToStop ? stoppedRefusal(vm, this.knowledge) : null;
+    if (stopRefusal !== null) return this.fail(stopRefusal);
     if (owner === null || owner === this.#candidateHost) return this.#boot();
     return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });
   }

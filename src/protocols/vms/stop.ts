@@ -87,7 +87,10 @@ export class Stop extends Procedure<Phase, VmPlace> {
     }
   }
 
-  /** A program prepares for a VM before the log names its host. A stop does prevent a restart. */
+  /**
+   * A program prepares for a VM before the log names its host. A stop that changes the wanted state
+   * need not look for that host, because it prevents the boot.
+   */
   #mayBePreparing(): boolean {
     const { vm, knowledge } = this;
     if (knowledge.needsPreparation?.() !== true) return false;

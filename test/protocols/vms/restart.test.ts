@@ -8,6 +8,7 @@ import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
+import { embedderRefusalError } from '../../../src/protocols/vms/preparation.ts';
 import { type LoopInput, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
 import {
@@ -16,10 +17,11 @@ import {
   vmsAwaitingRestart,
 } from '../../../src/protocols/vms/restart/wanted.ts';
 import { procedureFor } from '../../../src/protocols/vms/serve.ts';
+import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import { Takeover } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import { BEGIN, DONE, Scene, SPEC, shown, steps, surveyed } from './scene.ts';
+import { ADMITTED, BEGIN, DONE, Scene, SPEC, shown, steps, surveyed } from './scene.ts';
 
 const SECOND = 1_000_000;
 const UPGRADE = { type: 'upgrade', host: 'a', identity: 'a'.repeat(32) } as const;
@@ -128,6 +130,34 @@ test('a stop is first recorded in the log, and also cancels a restart in progres
   scene.pendingEnds.set('x', { host: 'a', epoch: 1, ending: 'stopped', bootId: null });
   assert.match(refusalToStartProcess('x', boot, scene.known)?.message ?? '', /stopped/);
   assert.deepEqual(steps(stop, DONE, DONE), ['ended', 'unregister']);
+});
+
+test("a stop of a VM that awaits a restart also cancels an operator's start, but not a later one", () => {
+  const scene = ended('crashed');
+  const planBoot = () => {
+    const core = procedureFor({ type: 'start', vm: 'x' }, scene.known);
+    return (
+      [BEGIN, DONE].flatMap((input) => core.step(input)).find((each) => each.type === 'boot') ??
+      assert.fail()
+    );
+  };
+  const boot = planBoot();
+  assert.equal(refusalToStartProcess('x', boot, scene.known), null);
+  assert.ok(report(scene, scene.log.histories.get('x')?.lastEpoch ?? 0, 'stopped'));
+  assert.match(refusalToStartProcess('x', boot, scene.known)?.message ?? '', /was stopped/);
+  assert.equal(refusalToStartProcess('x', planBoot(), scene.known), null);
+});
+
+test('a start tries no other host if the VM was stopped while the first one prepared', () => {
+  const afterRefusal = (ending: RunEnding): readonly string[] => {
+    const scene = Object.assign(ended(ending), { dead: [] });
+    const start = new Start('x', undefined, scene.known);
+    assert.equal(steps(start, BEGIN, DONE, surveyed({ a: [], c: [] }), ADMITTED).at(-1), 'start a');
+    assert.ok(report(scene, scene.log.histories.get('x')?.lastEpoch ?? 0, 'stopped'));
+    return steps(start, { type: 'failed', error: embedderRefusalError('x', 'a', 'no') }, ADMITTED);
+  };
+  assert.deepEqual(afterRefusal('crashed'), ['admit c', 'ERR_DWCP_GUEST_STATE']);
+  assert.deepEqual(afterRefusal('stopped'), ['admit c', 'start c']);
 });
 
 test('a VM on a dead host can be stopped without that host, and then does not fail over', () => {
