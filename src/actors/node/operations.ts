@@ -131,10 +131,11 @@ export class OperatorCommands {
     const managed = this.#dependencies.guests.get(guestName);
     if (managed === undefined) return this.#refuseUnmanaged(guestName, done, context);
     const isAborted = this.#dependencies.sessions.sourceOf(guestName)?.holdStage?.() === 'aborting';
-    const isStoppable = managed.migrationId === null || isAborted;
-    const refusal = isStoppable ? null : refusalToRelease(guestName, managed);
-    if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    const { guest, epoch } = managed;
+    const { guest, epoch, migrationId } = managed;
+    if (migrationId !== null && !isAborted) {
+      const refusal = inMigrationError(`stop "${guestName}"`, migrationId);
+      return context.effect(() => done(failed(refusal)));
+    }
     const ends = isHostShutdown ? null : this.#dependencies.options.endReports;
     if (isHostShutdown) managed.isEndingWithHost = true;
     else managed.isStopping = true;
@@ -229,11 +230,16 @@ function requestGuestDescription(
  */
 function refusalToRelease(name: string, { guest, migrationId }: ManagedGuest): DwcpError | null {
   if (migrationId !== null) {
-    const what = `cannot release "${name}" (leave it running outside the control of dwcp) while it is in migration ${migrationId}`;
-    const hint = 'Wait until the migration has ended, or cancel it.';
-    return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
+    const action = `release "${name}" (leave it running outside the control of dwcp)`;
+    return inMigrationError(action, migrationId);
   }
   if (guest.release !== undefined) return null;
   const what = `"${name}" cannot be released (left running outside the control of dwcp): only a dwcp agent can manage this kind of VM`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Stop the VM instead.' });
+}
+
+function inMigrationError(action: string, migrationId: string): DwcpError {
+  const what = `cannot ${action} while it is in migration ${migrationId}`;
+  const hint = 'Wait until the migration has ended, or cancel it.';
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
 }

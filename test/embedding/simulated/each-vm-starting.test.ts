@@ -65,6 +65,18 @@ runOnSimulatedNodes([
     },
   },
   {
+    name: 'stopping a VM whose destination prepares for it fails, and says that it is migrating',
+    run: async (cluster) => {
+      const [, b] = followAll(cluster);
+      b.decide = () => sleep(2_000);
+      const node = cluster.node('host-0');
+      const { done } = node.migrate(await node.adopt(GUEST), { to: 'host-1' });
+      await b.saw('prepare vm from host-0');
+      await assert.rejects(node.vms.stop('vm'), /cannot stop "vm" while it is in migration/);
+      await done;
+    },
+  },
+  {
     name: 'a host whose log is behind does not call prepare for a VM that another host owns',
     actors: () => [
       {
