@@ -106,7 +106,6 @@ export function describeMigrationCheck(check: MoveCheck): string {
     ...disks.map(({ name, usedBytes }) => `disk    ${name}, ${formatBytes(usedBytes)}`),
     `size    ${formatBytes(check.totalBytes)} before compression${dirtyRateSuffix}`,
     `time    ${describeExpectedDuration(check)}`,
-    ...(disks.length === 0 ? [] : [`not checked: the VM's devices on ${to}`]),
     ...(check.notes ?? []),
     ...check.warnings.map((warning) => `warning: ${warning}`),
   ].join('\n');

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { MigrationProgress } from '../../src/api.ts';
-import { describeProgress } from '../../src/cli/migration-display.ts';
+import type { MigrationProgress, MoveCheck } from '../../src/api.ts';
+import { describeMigrationCheck, describeProgress } from '../../src/cli/migration-display.ts';
 import { STATUS } from '../agent/samples.ts';
 
 const MIB = 2 ** 20;
@@ -29,4 +29,28 @@ test('the phases after pre-copy are shown with plain names and without stale rat
     phases.map((phase) => describeProgress({ ...copying, phase })),
     ['final copy: why', 'switchover: why', 'done: why'],
   );
+});
+
+test('the dry run of a VM with a copied disk does not say that its devices were not checked', () => {
+  const check: MoveCheck = {
+    guest: 'vm',
+    from: 'a',
+    to: 'b',
+    memory: 'direct',
+    memoryReason: null,
+    disks: [{ name: 'vda', format: 'raw', sizeBytes: 100 * MIB, usedBytes: 50 * MIB }],
+    totalBytes: 200 * MIB,
+    wouldWait: false,
+    bytesPerSec: 100 * MIB,
+    dirtyBytesPerSec: null,
+    totalMs: 2000,
+    warnings: [],
+  };
+  assert.deepEqual(describeMigrationCheck(check).split('\n'), [
+    'vm can move a -> b',
+    'memory  direct path (shared RAM)',
+    'disk    vda, 50.0 MiB',
+    'size    200 MiB before compression',
+    'time    about 2.0 s at 100 MiB/s',
+  ]);
 });
