@@ -14,7 +14,7 @@ import type {
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { acceptMigrateOptions } from '../options/accept.ts';
+import { acceptMigrateOptions, onlyMigrateOptions } from '../options/accept.ts';
 import { decodeParameters, encodeParameters } from './wire.ts';
 
 /** A queued migration. */
@@ -35,7 +35,9 @@ export function encodeRecordValue(record: MigrationRecord): Uint8Array {
 
 function toStoredValue(record: MigrationRecord): object {
   if (record.kind !== 'incoming' && record.kind !== 'outgoing') return record.value;
-  return { ...record.value, terms: encodeParameters(record.value.terms) };
+  const value = { ...record.value, terms: encodeParameters(record.value.terms) };
+  if (record.kind === 'incoming' || record.value.asked === undefined) return value;
+  return { ...value, asked: onlyMigrateOptions(record.value.asked) };
 }
 
 export function decodeIncoming(record: StoredRecord): IncomingRecord {

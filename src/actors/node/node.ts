@@ -385,7 +385,6 @@ export class NodeState {
 
   /** Recovers an outgoing migration that was in pre-copy when the agent stopped. */
   #reattachOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
-    // Only a held migration's own bandwidth limit is stored. For others the host's default applies.
     const limit = record.asked?.maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
     this.#bandwidth.setMigration(record.terms.migrationId, record.to, limit);
     this.#sessions.spawnSource({ ...record, guest, isResumedPrecopy: true }, context);

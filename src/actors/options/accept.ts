@@ -230,6 +230,12 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
   throw new DwcpError('ERR_DWCP_USAGE', what, { hint: 'Omit --allow-postcopy.' });
 }
 
+/** Drops the properties that are not options. A caller's own may be secret, or not fit into JSON. */
+export function onlyMigrateOptions(options: MigrateOptions): MigrateOptions {
+  const known = Object.entries(options).filter(([name]) => Object.hasOwn(MIGRATE_VALIDATORS, name));
+  return { ...Object.fromEntries(known), to: options.to };
+}
+
 /**
  * Validates each option that has an entry in `validators`, and passes the others through. An undefined
  * option counts as absent.

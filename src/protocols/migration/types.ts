@@ -243,7 +243,10 @@ export interface OutgoingRecord {
   readonly to: string;
   readonly terms: MigrationParameters;
   readonly reference: GuestReference;
-  /** The operator's options. Stored only for a held migration, whose cutover needs them. */
+  /**
+   * The options that the migration began with. Earlier releases stored them only for a held
+   * migration, or not at all. In every release, only `terms` says whether a migration is held.
+   */
   readonly asked?: MigrateOptions;
 }
 

@@ -154,7 +154,7 @@ function recordOutgoingMigration(state: SourceState): void {
     key: recordKey('outgoing', parameters.migrationId),
     record: {
       kind: 'outgoing',
-      value: { reference, to, terms: parameters, ...(parameters.isHeld && asked && { asked }) },
+      value: { reference, to, terms: parameters, ...(asked && { asked }) },
     },
   });
 }

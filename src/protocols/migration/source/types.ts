@@ -251,8 +251,8 @@ export interface SourceMigrationSpec {
   readonly to: string;
   readonly reference: FreezeRecord['reference'];
   /**
-   * The operator's options. Absent for a migration restored from a record, unless it is held. Such
-   * a migration uses no throttling, extra downtime or post-copy.
+   * The operator's options. Absent if the migration was restored frozen, or from an earlier
+   * release's record that lacks them. It then uses no throttling, extra downtime or post-copy.
    */
   readonly asked?: MigrateOptions;
   /**

@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { PLACEHOLDER_PARAMETERS } from '../../src/actors/migration/parameters.ts';
+import { decodeOutgoing, encodeRecordValue } from '../../src/actors/migration/records.ts';
+import type { OutgoingRecord } from '../../src/protocols/migration/types.ts';
+
+const WITHOUT_OPTIONS: OutgoingRecord = {
+  to: 'b',
+  reference: { kind: 'memory', name: 'vm', pid: 1, startTicks: 1, socketPath: '/run/vm' },
+  terms: {
+    ...PLACEHOLDER_PARAMETERS,
+    migrationId: 'abcdef012345',
+    transferId: 1,
+    guestName: 'vm',
+    guestKind: 'memory',
+    epoch: 2,
+  },
+};
+
+function storeAndLoad(value: OutgoingRecord): OutgoingRecord {
+  const stored = encodeRecordValue({ kind: 'outgoing', value });
+  return decodeOutgoing({ key: 'outgoing/abcdef012345', value: stored });
+}
+
+test('an outgoing record without options, as earlier releases wrote it, still opens', () => {
+  assert.deepEqual(storeAndLoad(WITHOUT_OPTIONS), WITHOUT_OPTIONS);
+});
+
+test("an outgoing record keeps the options, but not a caller's other properties", () => {
+  const asked = { to: 'b', maxBandwidth: 1000, throttlePercentMax: 50, allowPostcopy: true };
+  const withTicket = { ...asked, ticket: 1n };
+  const loaded = storeAndLoad({ ...WITHOUT_OPTIONS, asked: withTicket });
+  assert.deepEqual(loaded, { ...WITHOUT_OPTIONS, asked });
+});
