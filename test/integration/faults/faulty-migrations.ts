@@ -113,6 +113,7 @@ export class FaultyMigrations {
       if (victim === away) await this.#withoutDestination(scenario, home, migration);
       await delay(draw.below(100));
       await this.#comeBack(victim, victim === home.node ? away : home.node, isDouble, draw);
+      if (pace === HELD_BYTES_PER_SEC) await this.#hurryAfterRestart(home.node);
     }
     const end = await this.#settled();
     disarmFailPoint(path);
@@ -151,6 +152,16 @@ export class FaultyMigrations {
     const client = this.#client(source);
     const held = (await client.migrations()).findLast(({ phase }) => phase === 'precopy');
     if (held !== undefined) await client.limitMigration(held.migrationId, PACE_BYTES_PER_SEC);
+  }
+
+  /** A restarted source returns to the limit that its migration began with. */
+  async #hurryAfterRestart(source: string): Promise<void> {
+    for (const record of this.#records(source, 'outgoing')) {
+      const id = record.slice(record.lastIndexOf('/') + 1);
+      await this.#client(source)
+        .limitMigration(id, PACE_BYTES_PER_SEC)
+        .catch(({ code }) => assert.equal(code, 'ERR_DWCP_MIGRATION_UNKNOWN'));
+    }
   }
 
   /**

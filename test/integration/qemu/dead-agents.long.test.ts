@@ -24,6 +24,8 @@ import {
   withHosts,
 } from './hosts.ts';
 
+const SLOW_BYTES_PER_SEC = 50_000;
+
 /**
  * Starts a migration slow enough to last for seconds, and resolves partway through it. QEMU sees
  * dwcp's send window rather than the link's speed, so it may already have paused the guest.
@@ -45,7 +47,7 @@ async function startMigration(
     if (!isRecorded(hosts, 'a/data/outgoing', migrationId)) return;
     if (isUnderWay && wireBytes > 100_000) hasStarted();
   };
-  const migration = a.migrate('vm', { to: 'b', maxBandwidth: 50_000 }, onProgress);
+  const migration = a.migrate('vm', { to: 'b', maxBandwidth: SLOW_BYTES_PER_SEC }, onProgress);
   const rejected = assert.rejects(migration, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
   // The promise is awaited later. An early rejection must not kill the process before cleanup.
   rejected.catch(() => {});
@@ -98,6 +100,12 @@ async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   // If QEMU had already paused the guest, it stays paused until its agent is back and the log
   // confirms the owner.
   await hosts.cluster.restart('a');
+  const continued = await until(
+    async () => (await hosts.a.migrations())[0],
+    'the restarted agent continues the migration',
+  );
+  assert.equal(continued.maxBandwidth, SLOW_BYTES_PER_SEC);
+  await hosts.a.limitMigration(continued.migrationId, 0);
   await until(async () => (await states(hosts.b)).join() === 'running', 'its move goes on');
   await countsOn(hosts.watch, 10);
   const [guest] = await hosts.b.guests();
