@@ -40,7 +40,12 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { missedRecovery } from '../../protocols/recovery/record.ts';
-import { unfinishedStopWarnings, vmsAwaitingRestart } from '../../protocols/vms/restart/wanted.ts';
+import { stoppedRefusal } from '../../protocols/vms/boot.ts';
+import {
+  unfinishedStopWarnings,
+  vmsAwaitingRestart,
+  wouldStopChangeState,
+} from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { type CallOptions, type CallWatcher, PendingCalls } from '../../util/open-calls.ts';
@@ -188,12 +193,19 @@ export class RunningNode implements DwcpNode {
     ) {
       return Promise.resolve(handle.name);
     }
-    const open = (done: Completion<Guest>): void =>
-      completeFromPromise(() => handle.open({ dataDir, qemu, directUnderKvm }), done);
     return this.#calls.begin<string>((done) => {
       const name = acceptGuestName(handle.name);
       handle.check?.();
-      this.#node.adoption.adopt({ name, open, adoptsProcess: handle.adoptsProcess === true }, done);
+      const { adoption, vms, view } = this.#node;
+      const adoptsProcess = handle.adoptsProcess === true;
+      const isHeldBack = !adoptsProcess && view.preparations.isNeeded();
+      const yieldsToStop = isHeldBack && wouldStopChangeState(name, vms.knowledge);
+      const open = (opened: Completion<Guest>): void => {
+        const refusal = yieldsToStop ? stoppedRefusal(name, vms.knowledge) : null;
+        if (refusal !== null) return opened(failed(refusal));
+        completeFromPromise(() => handle.open({ dataDir, qemu, directUnderKvm }), opened);
+      };
+      adoption.adopt({ name, open, adoptsProcess }, done);
     }, options);
   }
 

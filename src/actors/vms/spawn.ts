@@ -11,7 +11,7 @@ import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
-import { refusalToStartProcess } from '../../protocols/vms/boot.ts';
+import { overruledStartRefusal, refusalToStartProcess } from '../../protocols/vms/boot.ts';
 import { CheckDiskWriters, diskConflictRefusal } from '../../protocols/vms/disk-writers.ts';
 import { APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
@@ -94,6 +94,7 @@ export class SpawnedVms {
       ...dependencies,
       definitions: this.#definitions,
       refusalOfWriter: (vm, spec) => diskConflictRefusal(vm, spec, this.knowledge),
+      refusalOfOverruledStart: (vm, action) => overruledStartRefusal(vm, action, this.knowledge),
       releaseGuest: (guestName, done) =>
         tellOrFail(dependencies.node, { type: 'release', guestName, done }, done),
     });
@@ -251,8 +252,11 @@ export class SpawnedVms {
         return this.#ifDisksAreReady(vm, action.spec, done, () => this.#boot(vm, action, done));
       case 'expectDomain': {
         const spec = this.#definitions.get(vm)?.spec;
+        const expect = (_: OnSlowStart, allowed: Completion<unknown>): void =>
+          this.domains.perform(vm, action, allowed);
+        if (spec === undefined) return this.domains.perform(vm, action, answer);
         return this.#ifDisksAreReady(vm, spec, answer, () =>
-          this.domains.perform(vm, action, answer),
+          this.#slowProcesses.start(vm, spec, expect, done),
         );
       }
       case 'dropCopies':
@@ -293,13 +297,7 @@ export class SpawnedVms {
     return this.#dependencies.ports.check(vm, spec);
   }
 
-  #ifDisksAreReady(
-    vm: string,
-    spec: StoredSpec | undefined,
-    fail: Completion<never>,
-    next: () => void,
-  ): void {
-    if (spec === undefined) return next();
+  #ifDisksAreReady(vm: string, spec: StoredSpec, fail: Completion<never>, next: () => void): void {
     runPlainSteps(this.#checkDisks(vm, spec), (checked) => (checked.ok ? next() : fail(checked)));
   }
 

@@ -36,7 +36,23 @@ export function hostUnavailableRefusal({
  */
 export function refusalToStartProcess(
   vm: string,
-  { spec, version, isRestart, yieldsToStop }: BootAction,
+  action: BootAction,
+  knowledge: HostKnowledge,
+): DwcpError | null {
+  const { spec, version } = action;
+  const refusal = overruledStartRefusal(vm, action, knowledge);
+  if (refusal !== null) return refusal;
+  if (knowledge.bootVersion(vm) === version) return diskConflictRefusal(vm, spec, knowledge);
+  const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
+  });
+}
+
+/** Null unless a stop, a drain or the host's shutdown has come since the start began. */
+export function overruledStartRefusal(
+  vm: string,
+  { isRestart, yieldsToStop }: Pick<BootAction, 'isRestart' | 'yieldsToStop'>,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
@@ -44,13 +60,7 @@ export function refusalToStartProcess(
   const hostRefusal = hostUnavailableRefusal(knowledge);
   if (hostRefusal !== null && !isClaimed) return hostRefusal;
   if (isRestart && !isRestartWanted(vm, knowledge)) return restartNoLongerWantedError(vm);
-  const stopRefusal = yieldsToStop ? stoppedRefusal(vm, knowledge) : null;
-  if (stopRefusal !== null) return stopRefusal;
-  if (knowledge.bootVersion(vm) === version) return diskConflictRefusal(vm, spec, knowledge);
-  const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
-  });
+  return yieldsToStop ? stoppedRefusal(vm, knowledge) : null;
 }
 
 /** For a start that began before the VM was stopped. Null if no stop has come. */

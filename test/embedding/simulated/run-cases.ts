@@ -58,7 +58,7 @@ async function runCase({ actors, run }: EmbedderCase, seed: number): Promise<voi
   assert.equal(violation, null);
 }
 
-class SimulatedCluster implements TestCluster {
+export class SimulatedCluster implements TestCluster {
   readonly #run: ClusterRun;
   readonly #isolated: SimHost[] = [];
 
@@ -81,6 +81,17 @@ class SimulatedCluster implements TestCluster {
     this.#run.agents.boot(host);
     const node = await until(() => this.#run.node(host));
     await node.ready();
+  }
+
+  killVm(name: Host): void {
+    const host = this.#host(name);
+    const fault = {
+      kind: 'guest-kill',
+      host: host.index,
+      atUs: host.world.nowUs,
+      forUs: 0,
+    } as const;
+    assert.ok(host.world.faultHandlers.get(fault.kind)?.(fault));
   }
 
   isolate(name: Host): void {

@@ -36,11 +36,13 @@ import { GuardedUuidList } from './hook-list.ts';
 export interface DomainDependencies extends KnowledgeDependencies {
   readonly definitions: Shelf<Definition>;
   readonly refusalOfWriter: (vm: string, spec: DomainSpec) => DwcpError | null;
+  readonly refusalOfOverruledStart: (vm: string, action: ExpectAction) => DwcpError | null;
   readonly releaseGuest: (vm: string, done: Completion<void>) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
 type SharedDiskSpec = Pick<DomainSpec, 'sharedDisks'>;
+type ExpectAction = Extract<DomainAction, { readonly type: 'expectDomain' }>;
 
 /** The domains among one state of the definitions. */
 interface DomainIndex {
@@ -288,21 +290,24 @@ export class HostDomains {
   #expectStart(
     libvirt: LocalLibvirt,
     vm: string,
-    { sharedDisks }: SharedDiskSpec,
+    action: ExpectAction,
     registered: Completion<unknown>,
   ): void {
-    const { adoption, warn, self } = this.#dependencies;
+    const { adoption, warn, self, view, refusalOfOverruledStart, refusalOfWriter } =
+      this.#dependencies;
+    const isHeldBack = view.preparations.isNeeded();
     let isAllowed = false;
     const open = (opened: Completion<Guest>): void => {
       // The VM may have run elsewhere between the hook's question and the registration.
       const spec = this.domainKnowledge.get(vm)?.spec;
       if (spec === undefined || this.homeOf(vm, spec) !== self)
         return opened(failed(ranElsewhereError(vm)));
-      const refusal = this.#dependencies.refusalOfWriter(vm, spec);
+      const refusal =
+        (isHeldBack ? refusalOfOverruledStart(vm, action) : null) ?? refusalOfWriter(vm, spec);
       if (refusal !== null) return opened(failed(refusal));
       isAllowed = true;
       registered(succeeded(undefined));
-      libvirt.attach(vm, sharedDisks, this.#whileStarting(libvirt, vm, spec, opened));
+      libvirt.attach(vm, action.sharedDisks, this.#whileStarting(libvirt, vm, spec, opened));
     };
     adoption.adopt({ name: vm, open, isDomain: true }, (adopted) => {
       if (!isAllowed) registered(adopted);

@@ -13,6 +13,7 @@ import {
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
+import { wouldStopChangeState } from '../restart/wanted.ts';
 import { homeOf } from './knowledge.ts';
 
 type Phase = 'catchingUp' | 'awaitingExit' | 'placing' | 'registering';
@@ -33,6 +34,7 @@ const DEFINITION_WRITES_MAX = 3;
 export class AdmitDomainStart extends Procedure<Phase, void> {
   readonly #question: DomainStartQuery;
   #definitionWrites = 0;
+  #yieldsToStop = false;
 
   constructor(question: DomainStartQuery, knowledge: HostKnowledge) {
     super(question.name, knowledge, TRANSITIONS);
@@ -92,6 +94,7 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
     if (unconfirmedRefusal !== null) return this.fail(unconfirmedRefusal);
     const hostRefusal = hostUnavailableRefusal(this.knowledge);
     if (hostRefusal !== null) return this.fail(hostRefusal);
+    this.#yieldsToStop ||= wouldStopChangeState(vm, this.knowledge);
     if (mayWait && hasProcess(vm)) {
       return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_TIMEOUT_MS });
     }
@@ -105,7 +108,11 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       };
       return this.enter('placing', { type: 'putDomain', domain });
     }
-    return this.enter('registering', { type: 'expectDomain', sharedDisks: spec.sharedDisks });
+    return this.enter('registering', {
+      type: 'expectDomain',
+      sharedDisks: spec.sharedDisks,
+      yieldsToStop: this.#yieldsToStop,
+    });
   }
 }
 

@@ -35,7 +35,12 @@ export type DomainAction =
   /** Registers this host as the owner of the running domain, and manages it. */
   | { readonly type: 'attachDomain'; readonly sharedDisks: readonly string[] }
   /** Registers this host as the owner, and completes. The domain is managed once it has started. */
-  | { readonly type: 'expectDomain'; readonly sharedDisks: readonly string[] }
+  | {
+      readonly type: 'expectDomain';
+      readonly sharedDisks: readonly string[];
+      /** As in `BootAction`. */
+      readonly yieldsToStop: boolean;
+    }
   | { readonly type: 'releaseGuest' };
 
 export type DomainRead =
