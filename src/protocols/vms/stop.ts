@@ -42,12 +42,22 @@ export class Stop extends Procedure<Phase, VmPlace> {
   /** The VM's owner and epoch when the command arrived. */
   #ownerHost = '';
   #epoch = 0;
+  /** The VM had no owner, so those are of its last run. */
+  #asksLastOwner = false;
   /** The owner is away, but had reported that the VM ended. So only its wanted state is left to change. */
   #endedOnAbsentOwner = false;
 
   constructor(vm: string, options: StopOptions, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
     this.#options = options;
+  }
+
+  override step(input: VmInput): VmEffects<VmPlace> {
+    const isUnknownToLastOwner =
+      this.#asksLastOwner &&
+      input.type === 'failed' &&
+      input.error.code === 'ERR_DWCP_GUEST_UNKNOWN';
+    return isUnknownToLastOwner ? this.fail(notRunningError(this.vm)) : super.step(input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
@@ -105,9 +115,11 @@ export class Stop extends Procedure<Phase, VmPlace> {
   }
 
   #begin(): VmEffects<VmPlace> {
-    const { log, self, isLinked } = this.knowledge;
+    const { log, self, isLinked, isDefined } = this.knowledge;
     const entry = log().get(this.vm) ?? this.#lastRun();
-    if (entry === null) return this.fail(unknownVmError(this.vm, []));
+    if (entry === null)
+      return this.fail(isDefined(this.vm) ? notRunningError(this.vm) : unknownVmError(this.vm, []));
+    this.#asksLastOwner = log().get(this.vm) === null;
     this.#ownerHost = entry.owner;
     this.#epoch = entry.epoch;
     // In a large cluster, this host may have no link to the owner yet. Collecting the state of all
@@ -164,6 +176,14 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const entry = this.knowledge.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);
   }
+}
+
+/** A host without a `prepare` handler does not look for one that prepares for the VM. */
+function notRunningError(vm: string): DwcpError {
+  const what = `no host runs a VM "${vm}": it is off, or its start has not finished`;
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, {
+    hint: 'A start that is under way goes on. Stop the VM once it runs. See all VMs with: dwcp vm list --all',
+  });
 }
 
 function notPoweredOffError(vm: string): DwcpError {

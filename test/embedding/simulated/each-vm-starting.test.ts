@@ -7,7 +7,7 @@ import { type EmbedderCase, HOSTS } from '../../conformance/embedder/cluster.ts'
 import { Follower, followAll, SPEC } from '../../conformance/embedder/each-vm.ts';
 import { probe } from '../../conformance/embedder/probe-actor.ts';
 import { until } from '../../util/until.ts';
-import { runOnSimulatedNodes } from './run-cases.ts';
+import { runOnSimulatedNodes, SimulatedCluster } from './run-cases.ts';
 
 const GUEST = memoryGuest({ name: 'vm', memoryBytes: SPEC.memoryBytes });
 const prepared = new WeakSet<DwcpNode>();
@@ -62,6 +62,44 @@ runOnSimulatedNodes([
       const { vms } = cluster.node('host-0');
       await vms.stop('vm', { force: true });
       await assert.rejects(vms.stop('vm'), { code: 'ERR_DWCP_GUEST_UNKNOWN' });
+    },
+  },
+  ...[false, true].map(
+    (autostart): EmbedderCase => ({
+      name: `a host without a prepare handler says that a VM ${autostart ? 'with' : 'without'} autostart may be starting`,
+      run: async (cluster) => {
+        const { vms } = cluster.node('host-0');
+        await vms.define('vm', SPEC, { autostart });
+        await vms.start('vm', { host: 'host-0' });
+        await vms.stop('vm', { force: true });
+        const follower = new Follower(cluster.node('host-1'));
+        follower.decide = () => sleep(2_000);
+        const started = vms.start('vm', { host: 'host-1' });
+        await follower.saw('prepare vm from null');
+        await assert.rejects(vms.stop('vm'), {
+          code: 'ERR_DWCP_GUEST_UNKNOWN',
+          message: /no host runs a VM "vm": it is off, or its start has not finished/,
+        });
+        await started;
+      },
+    }),
+  ),
+  {
+    name: 'a stop of a VM that has crashed cancels an adoption that is being prepared, but not a later one',
+    run: async (cluster) => {
+      assert.ok(cluster instanceof SimulatedCluster);
+      const node = cluster.node('host-0');
+      await node.vms.define('vm', SPEC);
+      await node.vms.start('vm', { host: node.id });
+      cluster.killVm('host-0');
+      await until(() => node.owners().length === 0);
+      const follower = new Follower(node);
+      follower.decide = () => node.vms.stop('vm');
+      await assert.rejects(node.adopt(GUEST), /"vm" was stopped while it was starting/);
+      assert.deepEqual(node.guests(), []);
+      await until(() => node.owners().length === 0);
+      follower.decide = () => {};
+      await node.adopt(GUEST);
     },
   },
   {
