@@ -123,6 +123,7 @@ export class DestinationSession {
       case 'applied':
         return this.#onOwnershipApplied(message.vm, context);
       case 'cutover':
+      case 'limitChanged':
       case 'discardCopy':
       case 'copyGone':
       case 'claimed':

@@ -135,6 +135,7 @@ export class SourceSession {
       case 'cutover':
         this.#cutovers.add(message.done);
         return this.#step({ type: 'cutover' }, context);
+      case 'limitChanged':
       case 'applied':
       case 'discardCopy':
       case 'copyGone':

@@ -204,6 +204,7 @@ export class OperatorCommands {
       return context.effect(() => done(failed(error)));
     }
     this.#dependencies.bandwidth.setMigration(session.migrationId, session.peer, bytesPerSec);
+    session.ref.tell({ type: 'limitChanged', bytesPerSec });
     context.effect(() => done(succeeded(undefined)));
   }
 }

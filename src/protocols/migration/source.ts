@@ -56,6 +56,7 @@ import {
   restoreFrozenMigration,
 } from './source/outcome.ts';
 import { onOutdatedRecordStored } from './source/outdated.ts';
+import { onLimitChanged } from './source/outgoing-record.ts';
 import { continuePostcopy, onPostcopyBroken, onPostcopyDone } from './source/postcopy.ts';
 import {
   beginProposingMigration,
@@ -234,6 +235,8 @@ function handleInput(state: SourceState, input: SourceInput): void {
       return cancelMigration(state, input.reason);
     case 'cutover':
       return onCutoverRequested(state);
+    case 'limitChanged':
+      return onLimitChanged(state, input.bytesPerSec);
     case 'rechecked':
       return onLocalRecheckDone(state, input.outcome);
     case 'clock':

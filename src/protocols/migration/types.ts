@@ -244,8 +244,8 @@ export interface OutgoingRecord {
   readonly terms: MigrationParameters;
   readonly reference: GuestReference;
   /**
-   * The options that the migration began with. Earlier releases stored them only for a held
-   * migration, or not at all. In every release, only `terms` says whether a migration is held.
+   * The migration's options, with its latest bandwidth limit. Earlier releases stored them only
+   * for a held migration, or not at all. In every release, only `terms` says whether it is held.
    */
   readonly asked?: MigrateOptions;
 }

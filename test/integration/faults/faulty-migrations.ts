@@ -154,7 +154,7 @@ export class FaultyMigrations {
     if (held !== undefined) await client.limitMigration(held.migrationId, PACE_BYTES_PER_SEC);
   }
 
-  /** A restarted source returns to the limit that its migration began with. */
+  /** A restarted source keeps its migration's low limit. */
   async #hurryAfterRestart(source: string): Promise<void> {
     for (const record of this.#records(source, 'outgoing')) {
       const id = record.slice(record.lastIndexOf('/') + 1);

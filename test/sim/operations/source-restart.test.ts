@@ -17,7 +17,10 @@ const SLOW_PAGE_US = 20_000;
 const SEED = 7;
 
 /** Restarts the source during pre-copy, and returns each status that its new agent shows. */
-function statusesAfterRestart(options: Omit<MigrateOptions, 'to'>): readonly MigrationStatus[] {
+function statusesAfterRestart(
+  options: Omit<MigrateOptions, 'to'>,
+  laterLimit?: number,
+): readonly MigrationStatus[] {
   const statuses: MigrationStatus[] = [];
   let hasMoved = false;
   function* script(op: Operator): Script {
@@ -34,6 +37,11 @@ function statusesAfterRestart(options: Omit<MigrateOptions, 'to'>): readonly Mig
       () => {},
     );
     while (status()?.phase !== 'precopy') yield* op.sleep(0.01);
+    if (laterLimit !== undefined) {
+      const limit = { migrationId: status()?.migrationId ?? '', bytesPerSec: laterLimit };
+      const node = op.site.agents.node(from) ?? assert.fail('the source runs');
+      node.actor.tell({ type: 'setMigrationBandwidth', ...limit, done: () => {} });
+    }
     yield* op.sleep(0.05);
     assert.equal(status()?.phase, 'precopy');
     op.site.machine(from).stopAgent(SECOND_US);
@@ -59,11 +67,21 @@ function statusesAfterRestart(options: Omit<MigrateOptions, 'to'>): readonly Mig
   return statuses;
 }
 
+function limitsInPrecopy(statuses: readonly MigrationStatus[]): readonly number[] {
+  const inPrecopy = statuses.filter(({ phase }) => phase === 'precopy');
+  return [...new Set(inPrecopy.map(({ maxBandwidth }) => maxBandwidth))];
+}
+
 it('a restarted source keeps the bandwidth limit, and does not hold the migration', () => {
   const statuses = statusesAfterRestart({ maxBandwidth: LIMIT_BYTES_PER_SEC, maxDowntimeMs: 1000 });
-  const limits = statuses.flatMap((each) => (each.phase === 'precopy' ? [each.maxBandwidth] : []));
-  assert.deepEqual(new Set(limits), new Set([LIMIT_BYTES_PER_SEC]));
+  assert.deepEqual(limitsInPrecopy(statuses), [LIMIT_BYTES_PER_SEC]);
   assert.ok(statuses.every(({ hold }) => hold === null));
+});
+
+it('a restarted source keeps a bandwidth limit that was changed or lifted during the migration', () => {
+  const options = { maxBandwidth: LIMIT_BYTES_PER_SEC, maxDowntimeMs: 1000 };
+  for (const limit of [2 * LIMIT_BYTES_PER_SEC, 0])
+    assert.deepEqual(limitsInPrecopy(statusesAfterRestart(options, limit)), [limit]);
 });
 
 it('a restarted source still throttles the VM, and raises the downtime up to its ceiling', () => {

@@ -3,10 +3,12 @@
  * the destination cannot take ownership, so the VM resumes on the source at once. The abort still
  * goes into the replicated log, so that a later migration of the VM can start.
  */
+
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import { abortCommand } from './log.ts';
+import { deleteOutgoingRecord } from './outgoing-record.ts';
 import type { SourceState } from './state.ts';
 
 export function cancelMigration(state: SourceState, reason?: DwcpError): void {
@@ -85,11 +87,7 @@ export function abortAndResumeVm(state: SourceState): void {
  * Deletes the migration's stored records, so that a restarted agent does not try to continue it.
  */
 export function deleteMigrationRecords(state: SourceState): void {
-  const { migrationId } = state.options.terms;
-  if (state.hasOutgoingRecord) {
-    const key = recordKey('outgoing', migrationId);
-    state.emit({ type: 'forget', token: 'forgetOutgoing', key });
-  }
-  const key = recordKey('fence', migrationId);
+  deleteOutgoingRecord(state);
+  const key = recordKey('fence', state.options.terms.migrationId);
   state.emit({ type: 'forget', token: 'forgetFence', key });
 }

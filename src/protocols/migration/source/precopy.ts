@@ -7,13 +7,7 @@ import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { LadderDecision } from '../ladder.ts';
-import {
-  crcFallbackMessage,
-  isReattachable,
-  type MigrationMessage,
-  recordKey,
-  survivesAgentRestart,
-} from '../types.ts';
+import { crcFallbackMessage, isReattachable, type MigrationMessage } from '../types.ts';
 import { cannotHoldError } from '../unholdable.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { awaitPeerProcessStart } from './early-start.ts';
@@ -21,6 +15,7 @@ import { freezeForSwitchover } from './freeze.ts';
 import { onHeldRoundDone, resetDowntimePrediction, tryReturnToHold } from './hold.ts';
 import { onLinkInterrupted, setGraceTimer, tryRecoverFromTransferError } from './interruption.ts';
 import { prepareCommand, prepareRefusedError } from './log.ts';
+import { recordOutgoingMigration } from './outgoing-record.ts';
 import { pauseForPostcopy } from './postcopy.ts';
 import { onRepeatedPrepareApplied, reopenTransfer, requestReceivedHashes } from './reattach.ts';
 import { startNextRound } from './rounds.ts';
@@ -138,25 +133,6 @@ export function onOutgoingOpened(
   state.isReattaching = false;
   state.enter('precopy', 'sending all memory');
   startNextRound(state);
-}
-
-/**
- * Records the migration for a restarted agent. The write is not awaited: without the record the
- * migration merely ends with this agent.
- */
-function recordOutgoingMigration(state: SourceState): void {
-  const { terms: parameters, to, reference, asked } = state.options;
-  if (!survivesAgentRestart(parameters) || state.hasOutgoingRecord) return;
-  state.hasOutgoingRecord = true;
-  state.emit({
-    type: 'persist',
-    token: 'outgoing',
-    key: recordKey('outgoing', parameters.migrationId),
-    record: {
-      kind: 'outgoing',
-      value: { reference, to, terms: parameters, ...(asked && { asked }) },
-    },
-  });
 }
 
 export function onRoundDone(state: SourceState, input: SourceInput & { type: 'roundDone' }): void {

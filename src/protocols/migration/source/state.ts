@@ -139,6 +139,8 @@ export class SourceState {
   peerSlowSinceUs: number | null = null;
   agentRestartCount = 0;
   hasOutgoingRecord = false;
+  /** The bandwidth limit, if an operator has changed it since the migration began. */
+  changedLimitBytesPerSec: number | null = null;
   /**
    * Progress in finding out which pages the destination already has: the numbers of pages whose
    * hashes were requested, received, compared and found equal.

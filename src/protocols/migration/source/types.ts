@@ -151,6 +151,7 @@ export type SourceInput =
   /** `reason` replaces the usual error, if something other than an operator's cancel ends it. */
   | { readonly type: 'cancel'; readonly reason?: DwcpError | undefined }
   | { readonly type: 'cutover' }
+  | { readonly type: 'limitChanged'; readonly bytesPerSec: number }
   | { readonly type: 'rechecked'; readonly outcome: Outcome<void> }
   /** The time of day, which a held migration compares with the time of its cutover. */
   | { readonly type: 'clock'; readonly wallMs: number }

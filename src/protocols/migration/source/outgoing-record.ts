@@ -1,0 +1,39 @@
+/**
+ * The record from which a restarted agent continues pre-copy. Its writes are not awaited: without
+ * the record the migration merely ends with this agent.
+ */
+import { recordKey, survivesAgentRestart } from '../types.ts';
+import type { SourceState } from './state.ts';
+
+export function recordOutgoingMigration(state: SourceState): void {
+  if (!survivesAgentRestart(state.options.terms) || state.hasOutgoingRecord) return;
+  state.hasOutgoingRecord = true;
+  writeRecord(state);
+}
+
+export function onLimitChanged(state: SourceState, bytesPerSec: number): void {
+  state.changedLimitBytesPerSec = bytesPerSec;
+  if (state.hasOutgoingRecord) writeRecord(state);
+}
+
+export function deleteOutgoingRecord(state: SourceState): void {
+  if (!state.hasOutgoingRecord) return;
+  state.hasOutgoingRecord = false;
+  state.emit({ type: 'forget', token: 'forgetOutgoing', key: keyOf(state) });
+}
+
+function writeRecord(state: SourceState): void {
+  const { terms, to, reference, asked } = state.options;
+  const maxBandwidth = state.changedLimitBytesPerSec;
+  const options = asked && { asked: maxBandwidth === null ? asked : { ...asked, maxBandwidth } };
+  state.emit({
+    type: 'persist',
+    token: 'outgoing',
+    key: keyOf(state),
+    record: { kind: 'outgoing', value: { reference, to, terms, ...options } },
+  });
+}
+
+function keyOf(state: SourceState): string {
+  return recordKey('outgoing', state.options.terms.migrationId);
+}
