@@ -173,12 +173,12 @@ test("a button sends its action to the agent, and the web UI shows the agent's e
 
 test('a long table shows its last rows on request', { skip }, async () => {
   const owned = { owner: 'a', epoch: 1, movingTo: null };
-  // Names of equal length, so that the highest number is sorted last.
-  node.ownerList = Array.from({ length: 250 }, (_, at) => ({ vm: `vm${100 + at}`, ...owned }));
+  node.ownerList = Array.from({ length: 250 }, (_, at) => ({ vm: `vm${at}`, ...owned }));
   await browser.go(`${address}/vms`);
-  assert.doesNotMatch(await browser.textWith('Show all 250 rows'), /vm349/);
+  // Rows are sorted by name, so vm99 is the last.
+  assert.doesNotMatch(await browser.textWith('Show all 250 rows'), /vm99/);
   await browser.evaluate('document.querySelector("button").click()');
-  await browser.textWith('vm349');
+  await browser.textWith('vm99');
 });
 
 test("eight tabs work within the browser's six-connection limit, and each is up to date when shown", {
