@@ -6,6 +6,8 @@ import { Fleet } from '../../integration/fleet.ts';
 import { anyError, until } from '../../util/until.ts';
 
 const PATIENT = { timeoutMs: 120_000 };
+/** Of 16 KiB each. A switch to PBFT allows fewer than Raft's quota does. */
+const DEFINITIONS_UNDER_PBFT = 1000;
 
 function notes(node: DwcpNode): Documents<unknown> {
   return node.documents('notes', { parse: (value) => value });
@@ -93,7 +95,11 @@ test('with the VM and document quotas full, a new host receives the snapshot, be
   assert.equal((await late.recovery.backup()).vms.length, vms);
 
   await untilLed(first);
-  await first.changeGroup({ type: 'consensus', engine: 'pbft' });
+  const switchToPbft = () => first.changeGroup({ type: 'consensus', engine: 'pbft' });
+  await assert.rejects(switchToPbft(), { code: 'ERR_DWCP_LIMIT', message: /at most 16.0 MiB/ });
+  for (let at = DEFINITIONS_UNDER_PBFT; at < vms; at += 1) await first.vms.define(`vm-${at}`, null);
+  await untilLed(first);
+  await switchToPbft();
   await until(() => late.group().consensus?.engine === 'pbft');
   assert.deepEqual(await notes(late).list(PATIENT), all);
 });
