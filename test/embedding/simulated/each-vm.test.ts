@@ -238,6 +238,33 @@ const cases: readonly EmbedderCase[] = [
     },
   },
   {
+    name: "messages to the owner of a VM whose start the sender's log lacks wait, and arrive in order",
+    actors: () => [probe],
+    run: async (cluster) => {
+      const [node, sender] = [cluster.node('host-0'), cluster.node('host-2')];
+      const faults = faultsOf(sender);
+      const owner = sender.actor(probe, { ownerOf: 'vm' });
+      const unknown = { code: 'ERR_DWCP_GUEST_UNKNOWN' };
+      await assert.rejects(owner.ask({ verb: 'echo' }, { timeoutMs: 500 }), unknown);
+
+      cluster.isolate('host-2');
+      await until(() => sender.peers().every(({ connected }) => !connected));
+      await node.adopt(GUEST);
+      owner.tell({ verb: 'note', text: '1' });
+      // It outlasts several barriers that fail.
+      await assert.rejects(owner.ask({ verb: 'echo' }, { timeoutMs: 10_000 }), {
+        code: 'ERR_DWCP_TIMEOUT',
+        message: /has not caught up with the cluster's log/,
+      });
+      owner.tell({ verb: 'note', text: '2' });
+      const echo = owner.ask({ verb: 'echo' });
+      const stray = sender.actor(probe, { ownerOf: 'other' }).ask({ verb: 'echo' });
+      cluster.heal();
+      const [{ host }] = await Promise.all([echo, assert.rejects(stray, unknown)]);
+      assert.deepEqual([host, await notesOf(node), faults], ['host-0', ['1', '2'], []]);
+    },
+  },
+  {
     name: "messages in a former owner's mailbox go to the new owner, once each",
     actors: (host) => [
       {

@@ -11,6 +11,7 @@ export type RoleResolution =
   | { readonly host: string }
   /** Why no host is known yet. The message waits. */
   | { readonly waitReason: string }
+  /** It holds only if the log is up to date, which the sender must make sure of. */
   | { readonly refusal: Refusal };
 
 type ReplicatedState = ProtocolDependencies['applied']['machine'];
@@ -40,6 +41,8 @@ const ROLE_RESOLVERS: Readonly<Record<string, RoleResolver>> = {
     },
   },
 };
+
+export const LOG_LAG_REASON = "this host has not caught up with the cluster's log";
 
 const UNKNOWN_VM_REFUSAL = refusal(
   'ERR_DWCP_GUEST_UNKNOWN',
@@ -77,8 +80,7 @@ export function resolveRole(
   { ownership, applied }: Pick<ProtocolDependencies, 'ownership' | 'applied'>,
 ): RoleResolution {
   // While the log is being replayed, it names hosts that had the role long ago.
-  if (ownership.hasCaughtUp?.() === false)
-    return { waitReason: "this host has not caught up with the cluster's log" };
+  if (ownership.hasCaughtUp?.() === false) return { waitReason: LOG_LAG_REASON };
   return resolverOf(kind)?.resolve(name, applied.machine) ?? { refusal: UNKNOWN_ROLE_REFUSAL };
 }
 

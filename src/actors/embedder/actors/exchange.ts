@@ -16,6 +16,7 @@ import { isReadyToServeRole, resolveRole } from './address.ts';
 import type { AnyActor } from './define.ts';
 import { RefusedTellReporter } from './faults.ts';
 import type { Delivery } from './instance.ts';
+import { LogBarriers } from './log-barriers.ts';
 import { OpenAsks } from './open-asks.ts';
 import { Peer } from './peer.ts';
 import { NOT_ROLE_HOLDER_REFUSAL, RoleMail } from './role-mail.ts';
@@ -76,6 +77,7 @@ export class Exchange implements ActorRef<PeerEvent> {
     };
     this.roleMail = new RoleMail({
       scheduler,
+      barriers: new LogBarriers(dependencies, () => this.roleMail.retry()),
       resolve: (role) => resolveRole(role, dependencies),
       awaitsLink: (to) => this.#awaitsLink(to),
       send: (to, { actor, payload, role, isTell }, onAnswer) =>

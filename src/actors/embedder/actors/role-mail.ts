@@ -11,7 +11,8 @@ import {
   QUEUE_LENGTH_MAX,
   type Role,
 } from '../../../protocols/messaging/types.ts';
-import { describeAddress, type RoleResolution } from './address.ts';
+import { describeAddress, LOG_LAG_REASON, type RoleResolution } from './address.ts';
+import type { LogBarriers } from './log-barriers.ts';
 import type { Scheduler } from './scheduler.ts';
 
 export interface RoleMessage {
@@ -25,6 +26,7 @@ export interface RoleMessage {
 
 export interface RoleMailDependencies {
   readonly scheduler: Scheduler;
+  readonly barriers: LogBarriers;
   readonly resolve: (role: Role) => RoleResolution;
   /** Asks for the link to `host`, and returns true while it is down. */
   readonly awaitsLink: (host: string) => boolean;
@@ -61,6 +63,8 @@ export class RoleMail {
   readonly #dependencies: RoleMailDependencies;
   readonly #queues = new Map<string, RoleQueue>();
   readonly #tellDeadlinesUs = new Map<RoleMessage, number>();
+  /** Once its barrier has passed, the log has all that was committed before a message was sent. */
+  readonly #barrierByMessage = new Map<RoleMessage, number>();
   #pendingCount = 0;
   #pendingBytes = 0;
   #isTicking = false;
@@ -71,7 +75,7 @@ export class RoleMail {
 
   send(message: RoleMessage): void {
     const { role, payload } = message;
-    const { scheduler } = this.#dependencies;
+    const { scheduler, barriers } = this.#dependencies;
     if (
       this.#pendingCount >= QUEUE_LENGTH_MAX ||
       this.#pendingBytes + payload.length > QUEUE_BYTES_MAX
@@ -86,6 +90,7 @@ export class RoleMail {
     };
     this.#queues.set(key, queue);
     queue.pendingMessages.set(message, null);
+    this.#barrierByMessage.set(message, barriers.next);
     this.#pendingCount += 1;
     this.#pendingBytes += payload.length;
     if (message.isTell) this.#tellDeadlinesUs.set(message, scheduler.nowUs() + TELL_TIMEOUT_US);
@@ -101,6 +106,7 @@ export class RoleMail {
     queue.pendingMessages.delete(message);
     if (queue.pendingMessages.size === 0) this.#queues.delete(queue.key);
     this.#tellDeadlinesUs.delete(message);
+    this.#barrierByMessage.delete(message);
     this.#pendingCount -= 1;
     this.#pendingBytes -= message.payload.length;
     abandonAnswer?.();
@@ -117,16 +123,29 @@ export class RoleMail {
   #dispatch(queue: RoleQueue, messages: Iterable<RoleMessage>): void {
     const resolution = this.#dependencies.resolve(queue.role);
     if ('waitReason' in resolution) queue.waitReason = resolution.waitReason;
-    else if ('host' in resolution && this.#dependencies.awaitsLink(resolution.host))
+    else if ('refusal' in resolution) this.#refuseOnceCaughtUp(queue, messages, resolution.refusal);
+    else if (this.#dependencies.awaitsLink(resolution.host))
       queue.waitReason = `${resolution.host} is unreachable`;
     else {
       queue.waitReason = null;
       for (const message of [...messages].filter(
         (each) => queue.pendingMessages.get(each) === null,
-      )) {
-        if ('host' in resolution) this.#transmit(queue, message, resolution.host);
-        else this.#refuse(message, resolution.refusal);
+      ))
+        this.#transmit(queue, message, resolution.host);
+    }
+  }
+
+  /** A log that lags may lack a VM that was started before the message was sent. */
+  #refuseOnceCaughtUp(queue: RoleQueue, messages: Iterable<RoleMessage>, refused: Refusal): void {
+    const { barriers } = this.#dependencies;
+    queue.waitReason = null;
+    for (const message of messages) {
+      if (queue.pendingMessages.get(message) !== null) continue;
+      if (!barriers.hasPassed(this.#barrierByMessage.get(message) ?? barriers.next)) {
+        queue.waitReason = LOG_LAG_REASON;
+        return barriers.propose();
       }
+      this.#refuse(message, refused);
     }
   }
 

@@ -1,0 +1,44 @@
+/** Brings this host's copy of the log up to date, with one barrier at a time for all who wait. */
+import type { ProtocolDependencies } from '../../protocols.ts';
+
+type Dependencies = Pick<ProtocolDependencies, 'self' | 'ownership'>;
+
+const BARRIER_TIMEOUT_MS = 3_000;
+
+export class LogBarriers {
+  readonly #dependencies: Dependencies;
+  readonly #onApplied: () => void;
+  #lastProposed = 0;
+  #lastApplied = 0;
+  #isProposing = false;
+
+  constructor(dependencies: Dependencies, onApplied: () => void) {
+    this.#dependencies = dependencies;
+    this.#onApplied = onApplied;
+  }
+
+  /** The number of the first barrier that is certain to follow everything committed until now. */
+  get next(): number {
+    return this.#lastProposed + 1;
+  }
+
+  /** Whether this barrier or a later one has been applied. */
+  hasPassed(barrier: number): boolean {
+    return barrier <= this.#lastApplied;
+  }
+
+  /** Does nothing while a barrier is open. One that fails is not repeated, so call it again. */
+  propose(): void {
+    const { self, ownership } = this.#dependencies;
+    if (this.#isProposing) return;
+    this.#isProposing = true;
+    this.#lastProposed += 1;
+    ownership.propose({ type: 'barrier', host: self }, BARRIER_TIMEOUT_MS, (outcome) => {
+      this.#isProposing = false;
+      // A barrier that the log refuses, as it does beside the first release, was applied too.
+      if (!outcome.ok) return;
+      this.#lastApplied = this.#lastProposed;
+      this.#onApplied();
+    });
+  }
+}
