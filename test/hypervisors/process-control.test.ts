@@ -10,6 +10,7 @@ import {
   kill,
   readStartTicks,
 } from '../../src/hypervisors/process-control.ts';
+import { parseStat } from '../../src/hypervisors/process-stat.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
@@ -22,8 +23,7 @@ ctypes.CDLL(None).syscall(60, 0)
 `;
 
 function stateOf(pid: number): string | undefined {
-  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[0];
+  return parseStat(readFileSync(`/proc/${pid}/stat`, 'utf8'))?.state;
 }
 
 test('a process whose main thread has exited still counts as alive, and can be frozen and killed', async () => {

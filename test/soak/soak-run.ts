@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationReceipt } from '../../src/api.ts';
+import { parseStat } from '../../src/hypervisors/process-stat.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, disarmFailPoint, isArmed } from '../integration/faults/fail-point.ts';
@@ -243,8 +244,7 @@ async function leaderOf(soak: SoakCluster): Promise<Host | null> {
 function isStopped(pid: number | null): boolean {
   if (pid === null) return false;
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    return stat.slice(stat.lastIndexOf(')') + 2, stat.lastIndexOf(')') + 3) === 'T';
+    return parseStat(readFileSync(`/proc/${pid}/stat`, 'utf8'))?.state === 'T';
   } catch {
     return false;
   }
