@@ -14,7 +14,7 @@ import type {
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { acceptMigrateOptions, onlyMigrateOptions } from '../options/accept.ts';
+import { acceptBandwidth, acceptMigrateOptions, onlyMigrateOptions } from '../options/accept.ts';
 import { decodeParameters, encodeParameters } from './wire.ts';
 
 /** A queued migration. */
@@ -55,11 +55,13 @@ export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
   const to = text(record, fields, 'to');
   const options = fields['asked'] as MigrateOptions | undefined;
   const asked = options && { asked: acceptMigrateOptions(options) };
+  const limit = fields['maxBandwidth'] as number | undefined;
   return {
     to,
     terms: decodeStoredParameters(record, fields),
     reference: readGuestReference(record, fields),
     ...asked,
+    ...(limit !== undefined && { maxBandwidth: acceptBandwidth(limit) }),
   };
 }
 

@@ -36,8 +36,11 @@ export type SessionCommand =
     }
   /** Only for the source of a migration. */
   | { readonly type: 'cutover'; readonly done: Completion<void> }
-  /** The node has changed the migration's bandwidth limit. Only for its source. */
-  | { readonly type: 'limitChanged'; readonly bytesPerSec: number }
+  /**
+   * The node has changed the migration's bandwidth limit. Only for its source, which calls `done`
+   * once it is no longer writing the migration's record.
+   */
+  | { readonly type: 'limitChanged'; readonly bytesPerSec: number; readonly done: () => void }
   /** This host applied a log entry about the VM. */
   | { readonly type: 'applied'; readonly vm: VmOwnership | null }
   /** An operator asked to kill the frozen source VM of a migration that has already committed. */

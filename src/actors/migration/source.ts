@@ -26,6 +26,7 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
+import { failUnreadRequests } from '../host/unread.ts';
 import { linkDownError } from '../link/errors.ts';
 import {
   applyConvergenceMeasure,
@@ -41,10 +42,12 @@ import {
 import { prepareAndOpenOutgoing } from './handover.ts';
 import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
 import { OpenMigrationSide } from './open-side.ts';
+import { OutgoingRecordWrites } from './outgoing-record-writes.ts';
 import { needsImmediateStatus } from './progress.ts';
 import { returnPathGapError } from './session-errors.ts';
 import {
   MigrationEffectRunner,
+  migrationEndedError,
   type SessionCommand,
   type SessionLinkEvent,
   tooLateToCancelError,
@@ -77,6 +80,7 @@ export class SourceSession {
   readonly #migrationSide = new OpenMigrationSide();
   readonly #report: SourceReport;
   readonly #cutovers = new PendingCutovers();
+  readonly #recordWrites = new OutgoingRecordWrites();
   #outgoing: OutgoingMigration | null = null;
   /** The VM's ownership history as last passed to the state machine. */
   #ownershipHistory: VmHistory | null;
@@ -109,11 +113,15 @@ export class SourceSession {
 
   stopped(): void {
     if (!this.#isFinished) this.#migrationSide.detach();
+    this.#recordWrites.abandon();
   }
 
   receive(message: SourceMessage, context: Context): void {
     if (!this.#isFinished) this.#readHistory(context);
-    if (this.#isFinished) return;
+    if (this.#isFinished) {
+      const fail = failUnreadRequests(() => migrationEndedError(this.#options.terms.migrationId));
+      return context.effect(() => fail(message));
+    }
     switch (message.type) {
       case 'sample':
         if (this.#machine.hold)
@@ -136,6 +144,8 @@ export class SourceSession {
         this.#cutovers.add(message.done);
         return this.#step({ type: 'cutover' }, context);
       case 'limitChanged':
+        this.#step({ type: 'limitChanged', bytesPerSec: message.bytesPerSec }, context);
+        return this.#recordWrites.afterAll(message.done, context);
       case 'applied':
       case 'discardCopy':
       case 'copyGone':
@@ -232,6 +242,8 @@ export class SourceSession {
 
   #step(input: SourceInput, context: Context): void {
     if (input.type === 'stored') this.#shell.markDurable(input);
+    if (input.type === 'stored' && input.token === 'outgoing')
+      this.#onOutgoingRecordStored(input.outcome, context);
     const previousPhase = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
     const nextPhase = this.#machine.phase;
@@ -240,6 +252,13 @@ export class SourceSession {
     const isOutdatedStored = input.type === 'stored' && input.token === 'outdated';
     if ((needsImmediateStatus(previousPhase, nextPhase) || isOutdatedStored) && !this.#isFinished)
       this.#publish(context);
+  }
+
+  #onOutgoingRecordStored(outcome: Outcome<void>, context: Context): void {
+    this.#recordWrites.end(context);
+    if (outcome.ok) return;
+    const warning = `cannot save the migration for a restart of the agent: ${outcome.error.message}`;
+    context.effect(() => this.#options.log('warning', warning));
   }
 
   #perform(effect: SourceEffect, context: Context): void {
@@ -337,6 +356,9 @@ export class SourceSession {
       }
       case 'finished':
         return this.#finish(effect.result, context);
+      case 'persist':
+        if (effect.token === 'outgoing') this.#recordWrites.begin();
+        return this.#shell.perform(effect, context, toInput);
       case 'forget':
         if (effect.token === 'forgetGuest' && this.#options.hasNewerVmProcess()) return;
         return this.#shell.perform(effect, context, toInput);

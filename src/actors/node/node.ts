@@ -385,7 +385,8 @@ export class NodeState {
 
   /** Recovers an outgoing migration that was in pre-copy when the agent stopped. */
   #reattachOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
-    const limit = record.asked?.maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
+    const { maxBandwidth } = record.asked ?? record;
+    const limit = maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
     this.#bandwidth.setMigration(record.terms.migrationId, record.to, limit);
     this.#sessions.spawnSource({ ...record, guest, isResumedPrecopy: true }, context);
   }

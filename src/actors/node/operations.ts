@@ -191,9 +191,9 @@ export class OperatorCommands {
     context: NodeContext,
   ): void {
     const { queue, sessions } = this.#dependencies;
-    if (queue.limit(migrationId, bytesPerSec, context)) {
-      return context.effect(() => done(succeeded(undefined)));
-    }
+    // The limit is in force even if it could not be stored, or the session has ended meanwhile.
+    const onStored = (): void => done(succeeded(undefined));
+    if (queue.limit(migrationId, bytesPerSec, onStored, context)) return;
     const session = sessions.findByMigrationId(migrationId);
     if (session?.side !== 'source') {
       const sourceHostHint =
@@ -204,8 +204,8 @@ export class OperatorCommands {
       return context.effect(() => done(failed(error)));
     }
     this.#dependencies.bandwidth.setMigration(session.migrationId, session.peer, bytesPerSec);
-    session.ref.tell({ type: 'limitChanged', bytesPerSec });
-    context.effect(() => done(succeeded(undefined)));
+    if (session.ref.tell({ type: 'limitChanged', bytesPerSec, done: onStored }) !== 'accepted')
+      context.effect(onStored);
   }
 }
 

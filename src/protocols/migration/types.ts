@@ -248,6 +248,11 @@ export interface OutgoingRecord {
    * for a held migration, or not at all. In every release, only `terms` says whether it is held.
    */
   readonly asked?: MigrateOptions;
+  /**
+   * The changed bandwidth limit of a migration without `asked`. Options made up to hold it would
+   * also allow post-copy.
+   */
+  readonly maxBandwidth?: number;
 }
 
 /** `guest/<name>`: lets a restarted agent adopt the VM again. */

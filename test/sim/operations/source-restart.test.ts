@@ -2,13 +2,17 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { SimQemu } from '../../../sim/hypervisor/qemu/qemu.ts';
-import { calmPlan, simulate } from '../../../sim/index.ts';
+import { calmPlan, type SimHost, simulate } from '../../../sim/index.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
+import { decodeOutgoing, encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import type { MigrateOptions, MigrationStatus } from '../../../src/api.ts';
+import type { StoredRecord } from '../../../src/ports/storage.ts';
+import { DiskStorage } from '../../../src/storage/records.ts';
+import type { Completion, Outcome } from '../../../src/util/errors.ts';
 
 const LIMIT_BYTES_PER_SEC = 1_000_000;
 /** QEMU then sends memory more slowly than the guest writes it. */
@@ -16,10 +20,42 @@ const SLOW_PAGE_US = 20_000;
 /** With this seed the agents wait 8 s for a restart. With some others they abort at once. */
 const SEED = 7;
 
-/** Restarts the source during pre-copy, and returns each status that its new agent shows. */
+type Step = (op: Operator, from: SimHost, migrationId: string) => Script;
+
+/** Waits in steps that are shorter than any write to a disk. */
+function* answerOf<T>(op: Operator, call: (done: Completion<T>) => void): Script<T> {
+  const outcomes: Outcome<T>[] = [];
+  call((outcome) => void outcomes.push(outcome));
+  while (outcomes[0] === undefined) yield* op.sleep(0.00001);
+  assert.ok(outcomes[0].ok);
+  return outcomes[0].value;
+}
+
+function limitTo(bytesPerSec: number): Step {
+  return function* (op, from, migrationId) {
+    const node = op.site.agents.node(from) ?? assert.fail('the source runs');
+    yield* answerOf<void>(op, (done) =>
+      node.actor.tell({ type: 'setMigrationBandwidth', migrationId, bytesPerSec, done }),
+    );
+  };
+}
+
+/** Makes the migration's record look as an earlier release wrote it. */
+function* dropStoredOptions(op: Operator, from: SimHost): Script {
+  const storage = new DiskStorage(from.disk);
+  const [record] = yield* answerOf<readonly StoredRecord[]>(op, (done) =>
+    storage.list('outgoing/', done),
+  );
+  assert.ok(record !== undefined);
+  const { asked: _, ...value } = decodeOutgoing(record);
+  const bytes = encodeRecordValue({ kind: 'outgoing', value });
+  yield* answerOf<void>(op, (done) => storage.put(record.key, bytes, done));
+}
+
+/** Restarts the source during pre-copy after each step, and returns its last agent's statuses. */
 function statusesAfterRestart(
   options: Omit<MigrateOptions, 'to'>,
-  laterLimit?: number,
+  steps: readonly Step[] = [function* () {}],
 ): readonly MigrationStatus[] {
   const statuses: MigrationStatus[] = [];
   let hasMoved = false;
@@ -36,16 +72,14 @@ function statusesAfterRestart(
       { type: 'migrate', vm: 'cache', options: { ...options, to: to.name } },
       () => {},
     );
-    while (status()?.phase !== 'precopy') yield* op.sleep(0.01);
-    if (laterLimit !== undefined) {
-      const limit = { migrationId: status()?.migrationId ?? '', bytesPerSec: laterLimit };
-      const node = op.site.agents.node(from) ?? assert.fail('the source runs');
-      node.actor.tell({ type: 'setMigrationBandwidth', ...limit, done: () => {} });
+    for (const step of steps) {
+      while (status()?.phase !== 'precopy') yield* op.sleep(0.01);
+      yield* op.sleep(0.05);
+      yield* step(op, from, status()?.migrationId ?? '');
+      assert.equal(status()?.phase, 'precopy');
+      op.site.machine(from).stopAgent(SECOND_US);
+      yield* op.sleep(0.5);
     }
-    yield* op.sleep(0.05);
-    assert.equal(status()?.phase, 'precopy');
-    op.site.machine(from).stopAgent(SECOND_US);
-    yield* op.sleep(0.5);
     while (status()?.phase !== 'completed') {
       const current = status();
       if (current !== undefined) statuses.push(current);
@@ -78,10 +112,16 @@ it('a restarted source keeps the bandwidth limit, and does not hold the migratio
   assert.ok(statuses.every(({ hold }) => hold === null));
 });
 
-it('a restarted source keeps a bandwidth limit that was changed or lifted during the migration', () => {
+it('a restarted source keeps a bandwidth limit that was changed or lifted just before it died', () => {
   const options = { maxBandwidth: LIMIT_BYTES_PER_SEC, maxDowntimeMs: 1000 };
   for (const limit of [2 * LIMIT_BYTES_PER_SEC, 0])
-    assert.deepEqual(limitsInPrecopy(statusesAfterRestart(options, limit)), [limit]);
+    assert.deepEqual(limitsInPrecopy(statusesAfterRestart(options, [limitTo(limit)])), [limit]);
+});
+
+it('a migration whose record has no options keeps a changed bandwidth limit too', () => {
+  const steps = [dropStoredOptions, limitTo(2 * LIMIT_BYTES_PER_SEC)];
+  const statuses = statusesAfterRestart({ maxDowntimeMs: 1000 }, steps);
+  assert.deepEqual(limitsInPrecopy(statuses), [2 * LIMIT_BYTES_PER_SEC]);
 });
 
 it('a restarted source still throttles the VM, and raises the downtime up to its ceiling', () => {

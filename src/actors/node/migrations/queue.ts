@@ -235,8 +235,16 @@ export class MigrationQueue {
     return true;
   }
 
-  /** Sets the bandwidth limit for attempts to come. Returns false if a session must apply it too. */
-  limit(migrationId: string, maxBandwidth: number, context: NodeContext): boolean {
+  /**
+   * Sets the bandwidth limit for attempts to come. Returns false if a session must apply it too,
+   * and otherwise calls `done` after any write of the migration's record.
+   */
+  limit(
+    migrationId: string,
+    maxBandwidth: number,
+    done: () => void,
+    context: NodeContext,
+  ): boolean {
     const migration = this.#migrations.get(migrationId);
     if (migration === undefined) return false;
     // A running attempt returns to the queue if its destination is busy, and must keep the limit.
@@ -244,9 +252,9 @@ export class MigrationQueue {
       ...migration.command,
       options: { ...migration.command.options, maxBandwidth },
     };
-    if (migration.stage !== 'waiting')
-      return this.#dependencies.sessions.findByMigrationId(migrationId) === undefined;
-    this.#store(migration, context);
+    if (migration.stage === 'waiting') this.#store(migration, context, done);
+    else if (this.#dependencies.sessions.findByMigrationId(migrationId) !== undefined) return false;
+    else context.effect(done);
     return true;
   }
 
@@ -383,12 +391,17 @@ export class MigrationQueue {
     this.#store(migration, context);
   }
 
-  #store({ command, place, attempt }: QueuedMigration, context: NodeContext): void {
+  #store(
+    { command, place, attempt }: QueuedMigration,
+    context: NodeContext,
+    done?: () => void,
+  ): void {
     const { options } = this.#dependencies;
     const record = encodeQueuedMigration({ ...command, place, attempt });
     context.effect(() => {
       options.storage.put(queuedMigrationKey(command.migrationId), record, (stored) => {
         if (!stored.ok) reportFault(options, stored.error);
+        done?.();
       });
     });
   }

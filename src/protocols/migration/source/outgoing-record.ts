@@ -1,6 +1,6 @@
 /**
- * The record from which a restarted agent continues pre-copy. Its writes are not awaited: without
- * the record the migration merely ends with this agent.
+ * The record from which a restarted agent continues pre-copy. The migration does not wait for its
+ * writes: without the record it merely ends with this agent.
  */
 import { recordKey, survivesAgentRestart } from '../types.ts';
 import type { SourceState } from './state.ts';
@@ -25,7 +25,8 @@ export function deleteOutgoingRecord(state: SourceState): void {
 function writeRecord(state: SourceState): void {
   const { terms, to, reference, asked } = state.options;
   const maxBandwidth = state.changedLimitBytesPerSec;
-  const options = asked && { asked: maxBandwidth === null ? asked : { ...asked, maxBandwidth } };
+  const limit = maxBandwidth === null ? {} : { maxBandwidth };
+  const options = asked === undefined ? limit : { asked: { ...asked, ...limit } };
   state.emit({
     type: 'persist',
     token: 'outgoing',
