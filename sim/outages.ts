@@ -40,7 +40,8 @@ export function outages(bounds: Bounds, faulty: readonly number[]): fc.Arbitrary
   // A bias towards small numbers would make most early runs of a property test the same.
   return fc.noBias(
     fc.oneof(
-      { weight: 9, arbitrary: fc.constant([]) },
+      { weight: 5, arbitrary: fc.constant([]) },
+      { weight: 4, arbitrary: drawn(BEYOND_CALL_TIMEOUTS_US, pauseAtWrite) },
       {
         weight: 6,
         arbitrary: drawn(BEYOND_CALL_TIMEOUTS_US, ...oneHost, cutOff(false), stallDisks, lose),
@@ -70,3 +71,7 @@ function cutOff(oneWay: boolean): FaultFactory {
 /** As when shared storage hangs: writes time out, and take effect afterwards. */
 const stallDisks: FaultFactory = ({ atUs, forUs }, _host, faulty) =>
   faulty.map((host) => ({ kind: 'disk-stall', atUs, forUs, long: true, host }));
+
+const pauseAtWrite: FaultFactory = ({ atUs, forUs }) => [
+  { kind: 'pause-at-write', atUs, forUs, long: true },
+];

@@ -33,6 +33,7 @@ import { isCausedByStop, rejectLazyResult } from './outcomes.ts';
 import { Requests } from './requests.ts';
 import { Settling } from './settling.ts';
 import { SimStateStore } from './state-store.ts';
+import { WritePauses } from './write-pauses.ts';
 
 export interface RunOptions<Fakes = void> extends ClusterScenario<Fakes> {
   /** Serves dwcp's own tests. */
@@ -79,6 +80,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
 
   constructor(world: World, options: RunOptions<Fakes>, timing: Timing) {
     this.#options = options;
+    const writePauses = new WritePauses(world);
     const agents = new SimAgents(world, {
       resumeGraceMs: NODE_DEFAULTS.resumeGraceMs,
       protocols: (host) => this.#assemble(host),
@@ -86,6 +88,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       fencing: options.fencing && { ...options.fencing, ...POWER_SWITCH },
       onStarted: (host, spawned, bulk) => {
         this.#requests.watch(host, spawned);
+        writePauses.watch(host, spawned);
         this.#guests.started(host, spawned);
         whenRecoveryListed(spawned.view, host.clock, () => this.#startNode(host, spawned, bulk));
       },
@@ -112,7 +115,6 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     const dependencies = {
       machines: this.machines,
       loop: () => this.loop,
-      // This runs after every event, and `flatMap` is several times slower.
       nodes: (): readonly DwcpNode[] =>
         world.hosts.map((host) => this.node(host)).filter((node) => node !== null),
     };

@@ -37,5 +37,6 @@ export class Coverage {
 
 function hostsOf(fault: Fault): readonly number[] {
   if (fault.kind === 'partition') return fault.side;
-  return 'host' in fault ? [fault.host] : [fault.from, fault.to];
+  if ('host' in fault) return [fault.host];
+  return 'from' in fault ? [fault.from, fault.to] : [];
 }

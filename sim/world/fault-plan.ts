@@ -56,6 +56,11 @@ export type Fault = FaultSpan &
      */
     | { readonly kind: 'host-loss'; readonly host: number }
     | { readonly kind: 'pause'; readonly host: number }
+    /**
+     * Pauses the next host that writes to a collection of documents, before the write leaves it. The
+     * collection is drawn from those written so far. Outside `simulateCluster` it does nothing.
+     */
+    | { readonly kind: 'pause-at-write' }
     /** A pause of the whole machine: the clock counts on, and messages to the host are lost. */
     | { readonly kind: 'suspend'; readonly host: number }
     /**
@@ -124,7 +129,7 @@ export const faultKinds: readonly FaultKind[] = [
 export const knownFaultKinds: readonly FaultKind[] = [
   ...faultKinds,
   ...(['reset', 'damage', 'slow', 'guest-kill', 'power-loss', 'disk-misdirect'] as const),
-  ...(['suspend', 'stop', 'host-loss'] as const),
+  ...(['suspend', 'stop', 'host-loss', 'pause-at-write'] as const),
 ];
 
 /** A network without faults: for set-up, after healing, and as the shrinker's goal. */

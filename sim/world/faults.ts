@@ -75,7 +75,8 @@ export class Faults {
       const clients = fault.side.filter((node) => node >= this.#world.hosts.length);
       return { ...fault, side: [host, ...clients] };
     }
-    return 'host' in fault ? { ...fault, host } : { ...fault, from: host };
+    if ('host' in fault) return { ...fault, host };
+    return 'from' in fault ? { ...fault, from: host } : fault;
   }
 
   /** Returns the function that ends the fault; null when the fault does not apply now. */
@@ -108,8 +109,9 @@ export class Faults {
         return this.#drift(host, fault);
       }
       case 'reset':
-        return this.#applyScenarioFault(fault);
       case 'guest-kill':
+      case 'pause-at-write':
+      case 'disk-misdirect':
         return this.#applyScenarioFault(fault);
       case 'power-loss':
         return this.#losePower(fault, fault.host % this.#world.hosts.length);
@@ -117,8 +119,6 @@ export class Faults {
         return network.addDamage(fault.from, fault.to, fault.permyriad);
       case 'slow':
         return network.slowDown(fault.from, fault.to, fault.bytesPerSec);
-      case 'disk-misdirect':
-        return this.#applyScenarioFault(fault);
       case 'disk-bit-rot':
         if (this.#world.faultHandlers.has(fault.kind)) return this.#applyScenarioFault(fault);
         return this.#world.hostAt(fault.host).disk.rot() ? () => {} : null;
@@ -186,7 +186,8 @@ function suspend(host: SimHost): (() => void) | null {
   };
 }
 
-function pause(host: SimHost): (() => void) | null {
+/** Returns the function that resumes the host, or null if it is down or paused already. */
+export function pause(host: SimHost): (() => void) | null {
   if (!host.up || host.paused) return null;
   const { incarnation } = host;
   host.pause();

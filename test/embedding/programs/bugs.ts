@@ -49,7 +49,8 @@ export const BUGS: readonly Bug[] = [
     name: 'simulation finds a controller that writes without checking its lease',
     file: ALLOCATOR,
     edits: [['{ ifHeld: lease }', '{}']],
-    symptom: /two VMs have one address|changed its address/,
+    // The late write takes an address from another VM, or gives its own VM a second one.
+    symptom: /two VMs have one address|changed its address|a VM has two addresses/,
   },
   {
     name: 'simulation finds a controller that ignores the end of its lease term',

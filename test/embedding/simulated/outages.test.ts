@@ -31,8 +31,8 @@ test('default fault plans include outages longer than every timeout, host loss a
   assert.ok(faults.some(({ long, forUs }) => long === true && forUs > 300_000_000));
   const kinds = new Set(faults.map(({ kind }) => kind));
   assert.deepEqual(
-    (['host-loss', 'stop', 'disk-bit-rot'] as const).map((kind) => kinds.has(kind)),
-    [true, true, false],
+    (['host-loss', 'stop', 'pause-at-write', 'disk-bit-rot'] as const).map((it) => kinds.has(it)),
+    [true, true, true, false],
   );
 });
 
@@ -61,6 +61,23 @@ test('only a fault marked as long continues after chaosUs, and the timeouts that
   assert.deepEqual((await run(cut, more)).errors, {});
   const { ok, errors, faults } = await run({ ...cut, long: true }, more);
   assert.deepEqual([ok, errors, faults['long partition']], [true, { ERR_DWCP_TIMEOUT: 1 }, 1]);
+});
+
+test('pause-at-write delays a write until after a later one, unless the write is conditional', async () => {
+  const fault: Fault = { kind: 'pause-at-write', atUs: 300_000, forUs: 5_000_000, long: true };
+  const lastWriter = async (isConditional: boolean) => {
+    let last: string | undefined;
+    const agent: Agent = async (node, { sleep }) => {
+      const notes = node.documents('notes', { parse: String });
+      await sleep({ 'host-0': 0, 'host-1': 600, 'host-2': 1_000 }[node.id] ?? 0);
+      const ifRevision = (await notes.get('a'))?.revision ?? 0;
+      await notes.put('a', node.id, isConditional ? { ifRevision } : {}).catch(() => {});
+      if (node.id === 'host-1') last = (await notes.get('a'))?.value;
+    };
+    assert.equal((await run(fault, { agent })).violation, null);
+    return last;
+  };
+  assert.deepEqual([await lastWriter(false), await lastWriter(true)], ['host-1', 'host-2']);
 });
 
 test("a clean stop runs the agent's shutdown code to completion, and then starts a new agent", async () => {
