@@ -8,8 +8,13 @@ export class Coverage {
   readonly #warnings = new Set<string>();
 
   constructor({ faults }: FaultPlan, hosts: number, { chaosUs }: Timing) {
+    const named = faults.flatMap(hostsOf);
+    // The other options call a host by its name. Here a name, or no host at all, fails this comparison.
+    if (!named.every((index) => index >= 0)) {
+      this.warn("a fault of the plan lacks a host's number, so it missed: write 1 for host-1");
+    }
     // A plan keeps its meaning in a smaller cluster, so these numbers wrap around.
-    if (faults.flatMap(hostsOf).some((index) => index >= hosts)) {
+    if (named.some((index) => index >= hosts)) {
       this.warn(`the plan names a host that these ${hosts} do not include, so it hit another one`);
     }
     if (faults.length > 0 && faults.every(({ atUs }) => atUs >= chaosUs)) {

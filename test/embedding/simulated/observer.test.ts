@@ -151,6 +151,18 @@ test("an unref'd timer does not keep a run going", async () => {
 const UNTESTED: readonly [Partial<ClusterOptions>, RegExp][] = [
   [{ agent: () => setInterval(boom, 60_000), settled: () => true }, /timer never fired/],
   [{ plan: planOf({ kind: 'pause', host: 7, atUs: 0, forUs: 1 }) }, /names a host/],
+  [
+    {
+      plan: planOf({
+        kind: 'partition',
+        side: ['host-0' as never],
+        oneWay: false,
+        atUs: 0,
+        forUs: 1,
+      }),
+    },
+    /write 1 for host-1/,
+  ],
   [{ plan: planOf({ kind: 'pause', host: 0, atUs: 9_000_000, forUs: 1 }) }, /no fault happened/],
   [{ invariant: () => new Promise(() => {}) }, /never got an answer/],
 ];
