@@ -109,6 +109,8 @@ export function guardModules(): void {
   guard(builtIn('crypto'), 'node:crypto', MAYBE_THREADED, ORDERING_ADVICE, hasCallback);
   guard(process, 'process', ['umask'], PROCESS_ADVICE, ([mask]) => mask !== undefined);
   guard(process.report, 'process.report', ['writeReport'], DISK_ADVICE);
+  // A report lists the real interfaces, and asks DNS for the name of each open socket's address.
+  guard(process.report, 'process.report', ['getReport'], NETWORK_ADVICE);
   // Loaders add functions of their own to this module, so only these are refused.
   guard(
     Module,

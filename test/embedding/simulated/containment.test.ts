@@ -93,6 +93,7 @@ const CALLS: readonly (readonly [refused: string, call: () => unknown])[] = [
   ['node:worker_threads.Worker', () => new Worker(script)],
   ['node:v8.writeHeapSnapshot', () => v8.writeHeapSnapshot(path)],
   ['process.report.writeReport', () => process.report.writeReport(path)],
+  ['process.report.getReport', () => process.report.getReport()],
   ['process.chdir', () => process.chdir(directory)],
   ['process.umask', () => process.umask(process.umask())],
   ['node:os.setPriority', () => os.setPriority(pid, 19)],
