@@ -25,7 +25,7 @@ export function loadRelayCredentials({
     isCrlOptional: crl === undefined,
     revokedFile: revoked,
     // The CRL may be an online CA's, which must stay in force and lock nobody out once it expires.
-    renew: true,
+    allowsExpiredCrl: true,
   });
 }
 

@@ -10,7 +10,7 @@ import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { type IdentityFiles, loadNode } from './files.ts';
 import type { RevocationList } from './revocation-list.ts';
-import { NONE_REVOKED, type RevokedIdentities, readRevoked } from './revoked.ts';
+import { enforcesCrlExpiry, NONE_REVOKED, type RevokedIdentities, readRevoked } from './revoked.ts';
 
 export class Credentials {
   readonly #files: IdentityFiles | null;
@@ -47,12 +47,14 @@ export class Credentials {
     return this.#identity;
   }
 
-  /**
-   * Whether the cluster renews these credentials itself. The CRL's expiry is then not enforced, so
-   * that losing the CA's host locks nobody out.
-   */
+  /** Whether the cluster renews these credentials itself. */
   get isRenewed(): boolean {
     return this.#files?.renew === true;
+  }
+
+  /** Whether every peer is refused once the CRL has expired. */
+  get enforcesCrlExpiry(): boolean {
+    return this.#files === null || enforcesCrlExpiry(this.#files);
   }
 
   /** The revocation list; null if no `crlFile` is configured. */

@@ -12,7 +12,7 @@ export function refusesPeersWithin(credentials: Credentials, ms: number): boolea
   const horizonMs = Date.now() + ms;
   return credentials.expiries.some(
     ({ credential, untilMs }) =>
-      untilMs <= horizonMs && !(credential === 'crl' && credentials.isRenewed),
+      untilMs <= horizonMs && (credential !== 'crl' || credentials.enforcesCrlExpiry),
   );
 }
 

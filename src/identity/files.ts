@@ -25,6 +25,8 @@ export interface IdentityFiles {
   readonly crlFile?: string | undefined;
   /** `crlFile` need not exist yet. Once it has been read, removing it readmits nobody. */
   readonly isCrlOptional?: boolean;
+  /** `crlFile` stays in force after its expiry, and locks nobody out. `renew` implies this. */
+  readonly allowsExpiredCrl?: boolean;
   /**
    * Fetches fresh certificates and CRLs from the host that has the CA's key, in `ca/` beside its
    * `caFile`. Needs `crlFile`, which then stays in force after its expiry.

@@ -34,6 +34,11 @@ export class RevokedIdentities {
 
 export const NONE_REVOKED: RevokedIdentities = new RevokedIdentities([], null);
 
+/** Not with `renew`, so that losing the CA's host locks nobody out. */
+export function enforcesCrlExpiry({ renew, allowsExpiredCrl }: IdentityFiles): boolean {
+  return renew !== true && allowsExpiredCrl !== true;
+}
+
 export function readRevoked(
   files: IdentityFiles,
   authorityPem: string,
@@ -50,7 +55,7 @@ export function readRevoked(
   const currentList = currentRevoked?.list ?? null;
   if (files.isCrlOptional === true && currentList === null && !existsSync(crlFile))
     return new RevokedIdentities(names, null);
-  const list = readRevocationList(crlFile, authorityPem, files.renew !== true);
+  const list = readRevocationList(crlFile, authorityPem, enforcesCrlExpiry(files));
   if (currentList !== null) checkCrlNotOlder(crlFile, list, currentList);
   return new RevokedIdentities(names, list);
 }

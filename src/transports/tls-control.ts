@@ -102,10 +102,10 @@ class OpenChannelTracker {
 }
 
 /** The TLS options for the current credentials. Call it again after they change. */
-function tlsOptions({ identity, revocationList, isRenewed }: Credentials): TlsOptions {
+function tlsOptions({ identity, revocationList, enforcesCrlExpiry }: Credentials): TlsOptions {
   return {
     // OpenSSL would enforce the CRL's expiry. Revocations are checked with `isRevoked` in any case.
-    ...(revocationList === null || isRenewed ? {} : { crl: revocationList.pem }),
+    ...(revocationList !== null && enforcesCrlExpiry ? { crl: revocationList.pem } : {}),
     cert: identity.certificatePem,
     key: identity.privateKeyPem,
     ca: identity.authorityPem,

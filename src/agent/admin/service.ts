@@ -103,11 +103,11 @@ function authorize(certificate: X509Certificate, options: AdminServiceOptions): 
       hint: `Issue another: dwcp keys issue ${name}`,
     });
   }
-  const { revocationList, isRenewed } = options.credentials;
+  const { revocationList, enforcesCrlExpiry } = options.credentials;
   // The host's own certificate still works, so that "dwcp status" there can explain the problem.
   if (
     name !== options.node.id &&
-    !isRenewed &&
+    enforcesCrlExpiry &&
     (revocationList?.nextUpdateMs ?? Infinity) < Date.now()
   ) {
     throw new DwcpError('ERR_DWCP_IDENTITY', `the CRL of ${options.node.id} has expired`, {
