@@ -1,6 +1,6 @@
 /** The status of a replica, with hosts by name. */
 import { hasMajority } from '../../protocols/consensus/quorum.ts';
-import { isJoint } from '../../protocols/raft/configuration/configuration.ts';
+import { isJoint, voterSetsOf } from '../../protocols/raft/configuration/configuration.ts';
 import type { RaftStatus } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
@@ -48,7 +48,8 @@ export class ReplicaStatusReporter {
     const { configuration, leader } = raft;
     const hostNamesOf = (ids: Iterable<number>): readonly string[] =>
       [...new Set(ids)].map((id) => this.hostOf(id) ?? `replica ${id}`).sort();
-    const voterNames = hostNamesOf([...configuration.voters, ...configuration.votersOutgoing]);
+    const voterSets = voterSetsOf(configuration);
+    const voterNames = hostNamesOf(voterSets.flat());
     // In joint consensus the old voters still need a majority of their own. A new voter cannot stand
     // in for one of them yet, so it is not shown.
     const voters = isJoint(configuration) ? hostNamesOf(configuration.votersOutgoing) : voterNames;
@@ -56,7 +57,6 @@ export class ReplicaStatusReporter {
     const missing = contactsAllVoters
       ? voterNames.filter((host) => this.#isMissing(host, nowUs))
       : [];
-    const voterSets = [configuration.voters, configuration.votersOutgoing].map(hostNamesOf);
     return {
       group,
       self,
@@ -70,7 +70,7 @@ export class ReplicaStatusReporter {
       appliedIndex: raft.appliedIndex,
       waitingProposals: waiting.count,
       waitingBytes: waiting.bytes,
-      problem: problemOf(phase, raft, voterSets, missing),
+      problem: problemOf(phase, raft, voterSets.map(hostNamesOf), missing),
     };
   }
 
@@ -104,7 +104,7 @@ function problemOf(
   const unreachableText = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} unreachable`;
   const isReachable = (host: string): boolean => !missing.includes(host);
   // During a change of voters, the old ones and the new ones each need a majority.
-  const short = voterSets.find((voters) => voters.length > 0 && !hasMajority(voters, isReachable));
+  const short = voterSets.find((voters) => !hasMajority(voters, isReachable));
   if (short === undefined) return `no leader is elected yet; ${unreachableText}`;
   const reachableCount = short.filter(isReachable).length;
   return `no quorum: ${unreachableText}, and ${reachableCount} of ${short.length} voters are not enough`;

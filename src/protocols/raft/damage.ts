@@ -10,7 +10,7 @@
  */
 
 import type { Term } from './data.ts';
-import type { LogPosition } from './log.ts';
+import { isAtOrBeyond, type LogPosition } from './log.ts';
 import type { ReplicaState } from './state.ts';
 import type { Restored } from './types.ts';
 
@@ -29,15 +29,14 @@ export function lostTailEndOf(
 }
 
 /** Whether a log that ends at `last` covers every entry that our corrupt tail may have held. */
-export function coversLostTail({ lostTailEnd }: ReplicaState, last: LogPosition): boolean {
+export function coversLostTail(
+  { lostTailEnd }: Pick<ReplicaState, 'lostTailEnd'>,
+  last: LogPosition,
+): boolean {
   return lostTailEnd === null || isAtOrBeyond(last, lostTailEnd);
 }
 
 /** Called when our log matches the leader's up to `position`, which may repair the lost tail. */
 export function repairLostTail(state: ReplicaState, position: LogPosition): void {
   if (coversLostTail(state, position)) state.lostTailEnd = null;
-}
-
-export function isAtOrBeyond(last: LogPosition, lost: LogPosition): boolean {
-  return last.term > lost.term || (last.term === lost.term && last.index >= lost.index);
 }

@@ -6,7 +6,7 @@
  * term with a shorter log.
  */
 import type { ElectionState } from '../consensus/election-state.ts';
-import { isVoter } from './configuration/configuration.ts';
+import { isVoter, voterSetsOf } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
 import { coversLostTail } from './damage.ts';
 import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './data.ts';
@@ -26,10 +26,9 @@ const CAMPAIGN_REASONS = {
 
 /** Undefined for a joining replica that knows no voter yet. */
 export function electionStateOf(state: ReplicaState): ElectionState | undefined {
-  const { voters, votersOutgoing } = state.configuration;
-  if (voters.size === 0) return undefined;
+  if (state.configuration.voters.size === 0) return undefined;
   return {
-    voterSets: [[...voters], [...votersOutgoing]].filter((ids) => ids.length > 0),
+    voterSets: voterSetsOf(state.configuration),
     isEligible: isEligibleCandidate(state),
     isVoteDamaged: state.voteDamaged,
     lostTailEnd: state.lostTailEnd,
@@ -108,8 +107,7 @@ function becomeCandidate(
 }
 
 function otherVoters(state: ReplicaState): readonly number[] {
-  const { voters, votersOutgoing } = state.configuration;
-  const all = new Set([...voters, ...votersOutgoing]);
+  const all = new Set(voterSetsOf(state.configuration).flat());
   all.delete(state.id);
   return [...all].sort((a, b) => a - b);
 }
@@ -129,19 +127,25 @@ function tallyVotes(state: ReplicaState): void {
   else startElection(state, result === 'won' ? 'majority' : 'unanimous');
 }
 
+/** The votes that a candidate has collected, and what decides how they count. */
+interface Tally extends Pick<ReplicaState, 'configuration' | 'lostTailEnd'> {
+  readonly votes: ReadonlyMap<number, boolean>;
+  readonly damagedPreVoters: ReadonlySet<number>;
+}
+
 /**
  * Counts the pre-votes. A quorum of voters with intact logs is enough. But if the quorum needs a
  * voter that lost the end of its log to corruption, then all voters must agree. The same holds if
  * the candidate itself lost the end of its log.
  */
-function preVoteResult(state: ReplicaState): VoteResult | 'unanimous' {
-  const { configuration, votes, damagedPreVoters, lostTailEnd } = state;
+export function preVoteResult(tally: Tally): VoteResult | 'unanimous' {
+  const { configuration, votes, damagedPreVoters, lostTailEnd } = tally;
   if (lostTailEnd === null) {
     const intactVotes = [...votes].filter(([id]) => !damagedPreVoters.has(id));
     const result = voteResult(configuration, new Map(intactVotes));
     if (result !== 'pending') return result;
   }
-  if (isUnanimous(state)) return 'unanimous';
+  if (isUnanimous(tally)) return 'unanimous';
   return voteResult(configuration, votes) === 'lost' ? 'lost' : 'pending';
 }
 
@@ -152,9 +156,10 @@ function electionResult(state: ReplicaState): VoteResult {
   return isUnanimous(state) ? 'won' : 'pending';
 }
 
-function isUnanimous({ configuration, votes }: ReplicaState): boolean {
-  const all = [...configuration.voters, ...configuration.votersOutgoing];
-  return all.every((id) => votes.get(id) === true);
+function isUnanimous({ configuration, votes }: Tally): boolean {
+  return voterSetsOf(configuration)
+    .flat()
+    .every((id) => votes.get(id) === true);
 }
 
 function becomeLeader(state: ReplicaState): void {

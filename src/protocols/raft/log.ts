@@ -14,6 +14,11 @@ export interface LogPosition {
   readonly term: Term;
 }
 
+/** Whether a log that ends at `last` is at least as up-to-date as one that ends at `other`. */
+export function isAtOrBeyond(last: LogPosition, other: LogPosition): boolean {
+  return last.term > other.term || (last.term === other.term && last.index >= other.index);
+}
+
 export class RaftLog {
   #lastCompacted: LogPosition;
   #entries: Entry[] = [];
@@ -59,7 +64,7 @@ export class RaftLog {
 
   /** Whether a log that ends at (index, term) is at least as up-to-date as ours. */
   isCoveredBy(index: LogIndex, term: Term): boolean {
-    return term > this.lastTerm || (term === this.lastTerm && index >= this.lastIndex);
+    return isAtOrBeyond({ index, term }, { index: this.lastIndex, term: this.lastTerm });
   }
 
   append(entries: readonly Entry[]): void {

@@ -1,5 +1,5 @@
 /**
- * Predicts whether the surviving hosts can elect a leader, by the rules of `raft/election.ts`.
+ * Predicts whether the surviving hosts can elect a leader, by counting their pre-votes as Raft does.
  *
  * The host table cannot tell. Raft's configuration follows it some entries later, and needs a
  * majority of both the old and the new voters on the way. A voter with a damaged log may also be
@@ -7,10 +7,11 @@
  */
 
 import type { ElectionState } from '../consensus/election-state.ts';
-import { hasMajority } from '../consensus/quorum.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import { isAtOrBeyond } from '../raft/damage.ts';
-import { hasNewerLog, isOriginalMember, type Survivor } from './survivors.ts';
+import { configurationOfVoterSets } from '../raft/configuration/configuration.ts';
+import { coversLostTail } from '../raft/damage.ts';
+import { preVoteResult } from '../raft/election.ts';
+import { hasNewerLog, isOriginalMember, logEndOf, type Survivor } from './survivors.ts';
 
 export interface ReachableQuorum {
   readonly reachableCount: number;
@@ -72,11 +73,12 @@ function canWin({ survivor, state }: Elector, electors: readonly Elector[]): boo
   const granting = electors.filter(
     (each) => !each.state.isVoteDamaged && !hasNewerLog(each.survivor, survivor),
   );
-  const isUnanimous = state.voterSets.flat().every((id) => granting.some((each) => each.id === id));
-  if (isUnanimous || state.lostTailEnd !== null) return isUnanimous;
-  const last = { term: survivor.lastTerm, index: survivor.lastIndex };
-  const intactVotes = granting.flatMap(({ id, state: { lostTailEnd } }) =>
-    lostTailEnd === null || isAtOrBeyond(last, lostTailEnd) ? id : [],
-  );
-  return state.voterSets.every((voters) => hasMajority(voters, (id) => intactVotes.includes(id)));
+  const damaged = granting.filter((each) => !coversLostTail(each.state, logEndOf(survivor)));
+  const result = preVoteResult({
+    configuration: configurationOfVoterSets(state.voterSets),
+    lostTailEnd: state.lostTailEnd,
+    votes: new Map(granting.map(({ id }) => [id, true])),
+    damagedPreVoters: new Set(damaged.map(({ id }) => id)),
+  });
+  return result === 'won' || result === 'unanimous';
 }

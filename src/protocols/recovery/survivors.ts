@@ -3,6 +3,7 @@
 import type { ElectionState } from '../consensus/election-state.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import { directoryIdOf } from '../ownership/upgrade.ts';
+import { isAtOrBeyond, type LogPosition } from '../raft/log.ts';
 
 /** A process of a VM on a surviving host. */
 export interface SurvivingCopy {
@@ -39,10 +40,14 @@ export function isOriginalMember(
   return directoryIdOf(lastState.bootOf(host)?.nonce ?? '') === directoryId;
 }
 
+export function logEndOf({ lastTerm, lastIndex }: Survivor): LogPosition {
+  return { term: lastTerm, index: lastIndex };
+}
+
 /** Raft's comparison of two logs, except that what a host has applied is certainly committed. */
 export function hasNewerLog(peer: Survivor, other: Survivor): boolean {
   if (peer.era !== other.era) return peer.era > other.era;
   if (peer.appliedIndex > other.lastIndex) return true;
   if (other.appliedIndex > peer.lastIndex) return false;
-  return (peer.lastTerm - other.lastTerm || peer.lastIndex - other.lastIndex) > 0;
+  return !isAtOrBeyond(logEndOf(other), logEndOf(peer));
 }

@@ -8,10 +8,9 @@
  *   an installed snapshot  a round of its own: the rename, then the batch that drops the log
  */
 import type { Disk } from '../../ports/disk.ts';
-import { isAtOrBeyond } from '../../protocols/raft/damage.ts';
 import type { HardState, Snapshot } from '../../protocols/raft/data.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
-import type { LogPosition } from '../../protocols/raft/log.ts';
+import { isAtOrBeyond, type LogPosition } from '../../protocols/raft/log.ts';
 import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../protocols/raft/log-storage.ts';
 import type { PersistSnapshotChunk } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';

@@ -6,9 +6,8 @@
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
-import { isAtOrBeyond } from '../../protocols/raft/damage.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/data.ts';
-import type { LogPosition } from '../../protocols/raft/log.ts';
+import { isAtOrBeyond, type LogPosition } from '../../protocols/raft/log.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';

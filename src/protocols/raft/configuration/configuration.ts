@@ -26,6 +26,22 @@ export function isVoter(configuration: Configuration, id: ReplicaId): boolean {
   return configuration.voters.has(id) || configuration.votersOutgoing.has(id);
 }
 
+/** The sets of which a quorum needs a majority each: two in a joint configuration, else one or none. */
+export function voterSetsOf({
+  voters,
+  votersOutgoing,
+}: Configuration): readonly (readonly ReplicaId[])[] {
+  return [[...voters], [...votersOutgoing]].filter((ids) => ids.length > 0);
+}
+
+/** The inverse of `voterSetsOf`, without learners. */
+export function configurationOfVoterSets([
+  voters = [],
+  outgoing = [],
+]: readonly (readonly ReplicaId[])[]): Configuration {
+  return { ...votersOnly(voters), votersOutgoing: new Set(outgoing) };
+}
+
 /** Every replica that the leader replicates to, sorted by id for determinism. */
 export function membersOf(configuration: Configuration): readonly ReplicaId[] {
   const { voters, votersOutgoing, learners, learnersNext } = configuration;
