@@ -40,7 +40,7 @@ export function findReachableQuorum(
 /**
  * A host may report no state for the current log: it has no replica yet, is still in an earlier
  * era, or runs an older release. It then counts as undamaged, and as having the voters of the
- * newest log that is known. If none is, the host table must do.
+ * newest log that was reported. If there is none, or its own log is newer, the host table must do.
  */
 function electorsOf(
   survivors: readonly Survivor[],
@@ -51,17 +51,19 @@ function electorsOf(
   const reportOf = (survivor: Survivor): ElectionState | undefined =>
     survivor.era === era ? survivor.election : undefined;
   // A removed host votes until Raft's configuration has dropped it too.
+  const hasReplica = (each: Survivor): boolean =>
+    each.era === era && (each.election !== undefined || each.lastTerm > 0);
   const members = survivors.filter((each) =>
-    hosts.wasDismissed(each.host) ? reportOf(each) : isOriginalMember(each, lastState),
+    hosts.wasDismissed(each.host) ? hasReplica(each) : isOriginalMember(each, lastState),
   );
   const reporters = members.filter(reportOf);
   const newest = reporters.find((each) => !reporters.some((other) => hasNewerLog(other, each)));
-  const voterSets = newest?.election?.voterSets ?? [
-    hosts.voters().flatMap((host) => hosts.numberOf(host) ?? []),
-  ];
+  const tableVoters = hosts.voters().flatMap((host) => hosts.numberOf(host) ?? []);
   return members.flatMap((survivor) => {
     const id = hosts.numberOf(survivor.host);
     if (id === null) return [];
+    const reported = newest && !hasNewerLog(survivor, newest) ? newest.election : undefined;
+    const voterSets = reported?.voterSets ?? [tableVoters];
     const isEligible = voterSets.flat().includes(id);
     const assumed = { voterSets, isEligible, isVoteDamaged: false, lostTailEnd: null };
     return { id, survivor, state: reportOf(survivor) ?? assumed };
