@@ -192,3 +192,82 @@ it('recovery does not count a voter whose damaged log keeps it from voting', () 
   const peers = HOSTS.slice(1).map((host) => voter(host, torn(10)));
   assert.match(verdict(logOf(), voter('a', torn(10)), ...peers), /5 of its 5 voters/);
 });
+
+/** Every way to choose one of `choices` for each of `count` places. */
+function combinations<T>(choices: readonly T[], count: number): readonly (readonly T[])[] {
+  if (count === 0) return [[]];
+  return combinations(choices, count - 1).flatMap((rest) => choices.map((each) => [each, ...rest]));
+}
+
+function logWithNonVoterF(): OwnershipMachine {
+  const nonce = buildStartNonce('dir-f', '1');
+  return logOf({ type: 'join', host: 'f' }, { type: 'begin', host: 'f', bootCount: 1, nonce });
+}
+
+it('with settled voters, recovery is refused for a majority of them, whichever hosts run an earlier release', () => {
+  const machine = logWithNonVoterF();
+  const voters = HOSTS.map((host) => voter(host, founder(ALL_FIVE)));
+  const nonVoter = survivor('f', { lastTerm: 0 });
+  const behind = { appliedIndex: 7, lastIndex: 8 };
+  const earlier = { election: undefined };
+  for (const kinds of combinations([null, {}, behind, earlier, { ...earlier, ...behind }], 5)) {
+    const reachable = voters.flatMap((each, at) => (kinds[at] ? { ...each, ...kinds[at] } : []));
+    const expected =
+      reachable.length < 3
+        ? 'allowed'
+        : `cannot recover the cluster: it has a quorum: ${reachable.length} of its 5 voters are reachable`;
+    const local = reachable.find(({ lastIndex }) => lastIndex === 9) ?? nonVoter;
+    const peers = reachable.filter((each) => each !== local);
+    assert.equal(verdict(machine, local, ...peers), expected, JSON.stringify(kinds));
+  }
+});
+
+it('a host of an earlier release is not assumed to have the voters of a shorter log', () => {
+  const nonVoter = survivor('f', { lastTerm: 0, appliedIndex: 10, lastIndex: 10 });
+  const outdated = { ...voter('b', founder([1, 2, 3])), appliedIndex: 5, lastIndex: 5 };
+  assert.match(
+    verdict(logWithNonVoterF(), nonVoter, outdated, survivor('d'), survivor('e')),
+    /has a quorum/,
+  );
+});
+
+it('a removed host of an earlier release still completes a quorum', () => {
+  const machine = logOf(
+    { type: 'dismiss', host: 'e', isFenced: false },
+    { type: 'dismiss', host: 'c', isFenced: false },
+  );
+  const [a, b] = [voter('a', founder([1, 2, 3, 4])), voter('b', founder([1, 2, 3, 4]))];
+  assert.match(verdict(machine, a, b, survivor('c')), /3 of its 4 voters/);
+  assert.equal(verdict(machine, a, b, survivor('c', { lastTerm: 0 })), 'allowed');
+});
+
+const REMOVE_C = { type: 'dismiss', host: 'c', isFenced: false } as const;
+const AHEAD = { appliedIndex: 11, lastIndex: 11 };
+
+it('a removed host with the longest log recovers the cluster, and keeps what only it has', () => {
+  const [a, c] = [voter('a', founder(ALL_FIVE)), { ...voter('c', founder(ALL_FIVE)), ...AHEAD }];
+  const machine = logOf(startOn('d'), REMOVE_C);
+  assert.match(refusalToRecover(a, [c], logOf())?.hint ?? '', /^Run on c/);
+  assert.equal(verdict(machine, c, a), 'allowed');
+  const { survivors, voters, absent } = applyForcedRecovery(machine, [c, a], PARAMETERS);
+  assert.deepEqual([survivors, voters, absent], [['a', 'c'], ['a'], ['b', 'd', 'e']]);
+  assert.equal(machine.get('vm')?.owner, 'd');
+  assert.equal(machine.hosts.get('c')?.seat, 'none');
+});
+
+it('a removed host does not recover the cluster alone, or if a member has the same log', () => {
+  const [machine, c] = [logOf(REMOVE_C), survivor('c', AHEAD)];
+  assert.match(verdict(machine, c), /no usable copy/);
+  assert.match(verdict(machine, c, survivor('a', { directoryId: 'new' })), /no usable copy/);
+  const b = survivor('b', AHEAD);
+  assert.match(refusalToRecover(c, [survivor('a'), b], machine)?.hint ?? '', /^Run on b/);
+  assert.equal(verdict(machine, b, survivor('a'), c), 'allowed');
+  assert.deepEqual(applyForcedRecovery(machine, [b, c], PARAMETERS).survivors, ['b']);
+  assert.equal(machine.hosts.has('c'), false);
+});
+
+it('a reinstalled host with the longest log recovers the cluster, and counts as absent', () => {
+  const c = survivor('c', { ...AHEAD, lastTerm: 0, directoryId: 'new' });
+  assert.equal(verdict(logOf(), c, survivor('a')), 'allowed');
+  assert.deepEqual(applyForcedRecovery(logOf(), [c, survivor('a')], PARAMETERS).survivors, ['a']);
+});

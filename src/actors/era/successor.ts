@@ -217,8 +217,9 @@ class EraTransitionActor {
       ({ handOver }) => handOver.isForced && handOver.era > engines.era.eraConfiguration.era,
     );
     // A recovery changes epochs under running migrations and starts. A restart ends all of those,
-    // and checks every VM against the log. A host that has never been a member has none.
-    if (isForced && (boot.isJoined || log.hasCaughtUp)) {
+    // and checks every VM against the log. A host that has never been a member has none, and
+    // restarts only if the recovery is its own.
+    if (isForced && (boot.isJoined || log.hasCaughtUp || this.#forceRequest !== null)) {
       const stored = context.completion<void>((outcome) => ({ type: 'keptForced', outcome }));
       return storeEra(storage, record, stored);
     }

@@ -139,11 +139,16 @@ export class HostTable {
     }
   }
 
-  #join(host: string): OwnershipRefusal | null {
-    if (this.#hosts.has(host)) return null;
-    if (this.#hosts.size >= this.#hostsMax) return 'full';
+  /** Makes the host a member if it is none, even beyond the limit, which a forced recovery ignores. */
+  admit(host: string): void {
+    if (this.#hosts.has(host)) return;
     this.#set({ ...newVoterRecord(host, this.#nextHostNumber), seat: 'none' });
     this.#nextHostNumber += 1;
+  }
+
+  #join(host: string): OwnershipRefusal | null {
+    if (!this.#hosts.has(host) && this.#hosts.size >= this.#hostsMax) return 'full';
+    this.admit(host);
     return null;
   }
 

@@ -35,17 +35,25 @@ interface HostedVmProcess extends SurvivingCopy {
   readonly host: string;
 }
 
-/** Turns `machine`, the state at the end of the surviving log, into the first state of the next log. */
+/**
+ * Turns `machine`, the state at the end of the surviving log, into the first state of the next log.
+ * The first of `respondents` is the host that has that log.
+ */
 export function applyForcedRecovery(
   machine: OwnershipMachine,
   respondents: readonly Survivor[],
   parameters: RecoveryParameters,
 ): Omit<RecoveryReport, 'isDryRun' | 'lastIndex'> {
-  const survivors = respondents.filter((each) => isOriginalMember(each, machine));
-  const survivorNames = survivors.map(({ host }) => host).sort();
-  const remainingVoters = machine.hosts.voters().filter((host) => survivorNames.includes(host));
+  const members = respondents.filter((each) => isOriginalMember(each, machine));
+  const memberNames = members.map(({ host }) => host).sort();
+  const remainingVoters = machine.hosts.voters().filter((host) => memberNames.includes(host));
   const voters =
-    remainingVoters.length > 0 ? remainingVoters : survivorNames.slice(0, NEW_VOTERS_MAX);
+    remainingVoters.length > 0 ? remainingVoters : memberNames.slice(0, NEW_VOTERS_MAX);
+  // The others fetch the new state from this host, so it must stay even if its log removed it.
+  const admitted = respondents.slice(0, 1).filter(({ host }) => machine.bootOf(host) === null);
+  for (const { host } of admitted) machine.hosts.admit(host);
+  const survivors = [...members, ...admitted];
+  const survivorNames = survivors.map(({ host }) => host).sort();
   const absent = machine.hosts.list().filter(({ host }) => !survivorNames.includes(host));
   const copies = survivors.flatMap(({ host, copies }) => copies.map((copy) => ({ ...copy, host })));
   const epochs = [...machine.list(), ...copies].map((each) => each.epoch);

@@ -22,8 +22,15 @@ export function refusalToRecover(
     return cannotRecoverError(what, `Run on ${peerWithNewerLog.host}: ${RECOVER_COMMAND}`);
   }
   const hasLog = localSurvivor.lastIndex > 0 || localSurvivor.lastTerm > 0;
-  if (!hasLog || !lastState.isUpgraded || !isOriginalMember(localSurvivor, lastState))
+  const members = all.filter((each) => isOriginalMember(each, lastState));
+  if (!hasLog || !lastState.isUpgraded || members.length === 0)
     return noUsableLogError(localSurvivor.host);
+  // A removed or reinstalled host may recover the cluster only to save entries that no member has.
+  const upToDateMember = members.find((each) => !hasNewerLog(localSurvivor, each));
+  if (upToDateMember !== undefined && !members.includes(localSurvivor)) {
+    const what = `"${localSurvivor.host}" was removed or reinstalled, or has not finished joining`;
+    return cannotRecoverError(what, `Run on ${upToDateMember.host}: ${RECOVER_COMMAND}`);
+  }
   const quorum = findReachableQuorum(all, lastState);
   if (quorum !== null) {
     return stillHasQuorumError(
