@@ -266,8 +266,18 @@ it('a removed host does not recover the cluster alone, or if a member has the sa
   assert.equal(machine.hosts.has('c'), false);
 });
 
-it('a reinstalled host with the longest log recovers the cluster, and counts as absent', () => {
+it('a reinstalled host with the longest log recovers the cluster, and replaces the member of its name', () => {
   const c = survivor('c', { ...AHEAD, lastTerm: 0, directoryId: 'new' });
-  assert.equal(verdict(logOf(), c, survivor('a')), 'allowed');
-  assert.deepEqual(applyForcedRecovery(logOf(), [c, survivor('a')], PARAMETERS).survivors, ['a']);
+  const machine = logOf(startOn('c'));
+  assert.equal(verdict(machine, c, survivor('a')), 'allowed');
+  assert.equal(fate(machine, c, survivor('a')), 'unknown c');
+  assert.deepEqual(absentHosts(machine), ['b', 'd', 'e']);
+  assert.deepEqual([machine.hosts.numberOf('c'), machine.bootOf('c')], [6, null]);
+});
+
+it('a process on a recovering host that is no member counts only if the log gives it the VM', () => {
+  const c = survivor('c', { ...AHEAD, ...copy(7), directoryId: 'new' });
+  assert.equal(fate(logOf(startOn('a'), REMOVE_C), c, survivor('a', copy(1))), 'running a');
+  assert.equal(fate(logOf(startOn('d')), c, survivor('a')), 'absent d');
+  assert.equal(fate(logOf(startOn('c')), c, survivor('a')), 'running c');
 });

@@ -49,9 +49,15 @@ export function applyForcedRecovery(
   const remainingVoters = machine.hosts.voters().filter((host) => memberNames.includes(host));
   const voters =
     remainingVoters.length > 0 ? remainingVoters : memberNames.slice(0, NEW_VOTERS_MAX);
-  // The others fetch the new state from this host, so it must stay even if its log removed it.
-  const admitted = respondents.slice(0, 1).filter(({ host }) => machine.bootOf(host) === null);
-  for (const { host } of admitted) machine.hosts.admit(host);
+  // The others fetch the new state from this host, so it must stay even if it is no member. Its
+  // processes may have the epochs of another cluster, so they take no VM from another host.
+  const admitted = respondents
+    .slice(0, 1)
+    .filter((local) => !members.includes(local))
+    .map((local) => {
+      const copies = local.copies.filter(({ vm }) => machine.get(vm)?.owner === local.host);
+      return { ...local, copies };
+    });
   const survivors = [...members, ...admitted];
   const survivorNames = survivors.map(({ host }) => host).sort();
   const absent = machine.hosts.list().filter(({ host }) => !survivorNames.includes(host));
@@ -109,8 +115,15 @@ export function applyForcedRecovery(
   machine.hosts.keepVoters(voters);
   machine.eraVoting.forceNextEra(parameters.atMs, parameters.why);
   machine.upgrade.replaceIdentity(identity);
+  for (const { host } of admitted) admitAsNonVoter(machine, host);
   const absentHosts = absent.map(({ host }) => host);
   return { identity, formerIdentity, survivors: survivorNames, voters, absent: absentHosts, vms };
+}
+
+/** As in `dwcp host rejoin`, a reinstalled host replaces the member of its name, and keeps its VMs. */
+function admitAsNonVoter(machine: OwnershipMachine, host: string): void {
+  if (machine.bootOf(host) !== null) machine.apply({ type: 'dismiss', host, isFenced: true });
+  machine.hosts.admit(host);
 }
 
 function allVmNames(
