@@ -43,6 +43,12 @@ function describeRecovery(report: RecoveryReport): string {
   return [
     isDryRun ? 'dry run: nothing was changed' : `recovered; the cluster is now ${identity}`,
     `survivors: ${survivors.join(', ')} (voters: ${voters.join(', ')})`,
+    // The report does not say who was removed, but such a host is always a survivor without a vote.
+    ...(survivors.length > voters.length
+      ? [
+          'if this host had been removed, the recovery makes it a member again. Remove it once more afterwards: dwcp group remove HOST',
+        ]
+      : []),
     `absent: ${absent.join(', ')}. Together they may be a quorum of the old cluster, and start its VMs again. So keep them off, and bring back only one at a time.`,
     `may be lost: what they decided after log entry ${lastIndex}, such as definitions, rules, starts, stops and migrations. A VM may have been on another of them, with newer disks.`,
     ...(vms.length > 0 ? ['', formatTable(['VM', 'OWNER', 'STATE', 'NEXT'], rows)] : []),
