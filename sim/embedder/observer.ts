@@ -27,6 +27,8 @@ export class Observer<Fakes> {
   isOperatorBusy = false;
   /** An `async` invariant may get no answers from the nodes. */
   hasInvariantHeld = false;
+  /** When the `async` check began that has not answered yet. No other check begins meanwhile. */
+  invariantOpenSinceUs: number | null = null;
   readonly #scenario: ClusterScenario<Fakes>;
   readonly #dependencies: ObserverDependencies;
   readonly #faultsEnded = new AbortController();
@@ -139,16 +141,18 @@ export class Observer<Fakes> {
   readonly #checkInvariant = (): void => {
     try {
       const answer = this.#scenario.invariant?.(this.#dependencies.nodes(), this.fakes);
-      if (answer instanceof Promise) void this.#awaitInvariant(answer);
+      if (typeof (answer as Partial<PromiseLike<unknown>> | null)?.then === 'function')
+        void this.#awaitInvariant(answer);
       else this.#judge(answer);
     } catch (error) {
       this.#dependencies.loop().fail('invariant', error);
     }
   };
 
-  async #awaitInvariant(answer: Promise<unknown>): Promise<void> {
+  async #awaitInvariant(answer: unknown): Promise<void> {
     const loop = this.#dependencies.loop();
     this.#isInvariantDue = false;
+    this.invariantOpenSinceUs = this.#dependencies.world.nowUs;
     try {
       this.#judge(await answer);
     } catch (error) {
@@ -157,11 +161,13 @@ export class Observer<Fakes> {
         error instanceof DwcpError && (error.isRetryable || error.code === 'ERR_DWCP_CLOSED');
       if (!isUnanswered) loop.fail('invariant', error);
     }
+    this.invariantOpenSinceUs = null;
     await loop.timers.wait(after(ASYNC_INVARIANT_EVERY_MS), undefined);
     this.#isInvariantDue = true;
   }
 
   #judge(answer: unknown): void {
+    rejectLazyResult('invariant', answer);
     if (answer === false)
       this.#dependencies.world.violate('invariant', 'the invariant returned false');
     else this.hasInvariantHeld = true;

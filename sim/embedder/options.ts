@@ -143,6 +143,10 @@ const OPTION = keyword([
 const HOSTS = integerInRange({ min: 1, max: 64 });
 const SEED = integerInRange({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER });
 const DURATION = integerInRange({ min: 1, max: Number.MAX_SAFE_INTEGER / 4 });
+const MICROSECONDS: Validator<unknown> = {
+  allowed: 'a number of microseconds',
+  read: (value) => (typeof value === 'number' ? value : null),
+};
 const PLAN: Validator<unknown> = {
   allowed: 'a fault plan, such as from drawPlan or { ...calmPlan, faults }',
   read: (value) => {
@@ -155,8 +159,13 @@ export function checkOptions<Fakes>(options: ClusterOptions<Fakes>): void {
   validateInput(record, 'the options', options);
   checkOptionNames(options);
   validateInput(SEED, 'seed', options.seed);
-  if (options.plan !== undefined)
-    checkFaults((validateInput(PLAN, 'plan', options.plan) as FaultPlan).faults, 'the plan');
+  if (options.plan === undefined) return;
+  const { faults } = validateInput(PLAN, 'plan', options.plan) as FaultPlan;
+  checkFaults(faults, 'the plan');
+  for (const [index, { atUs, forUs }] of faults.entries()) {
+    validateInput(MICROSECONDS, `plan.faults[${index}].atUs`, atUs);
+    validateInput(MICROSECONDS, `plan.faults[${index}].forUs`, forUs);
+  }
 }
 
 /** A misspelled `settled` would otherwise let every run pass. */

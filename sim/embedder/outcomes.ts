@@ -6,7 +6,7 @@ import { DwcpError, isAbortError } from '../../src/util/errors.ts';
 const CAUSES_MAX = 8;
 
 /** These do nothing until they are used, so the run would pass without the embedder's code. */
-export function rejectLazyResult(who: 'agent' | 'operator', result: unknown): void {
+export function rejectLazyResult(who: 'agent' | 'operator' | 'invariant', result: unknown): void {
   if (typeof result !== 'function' && !isGeneratorObject(result) && !isObservable(result)) return;
   const what = `the ${who} returned a function, a generator or an Observable, which nothing runs`;
   throw new DwcpError('ERR_DWCP_USAGE', `${what}: call, iterate or subscribe to it in the ${who}`);

@@ -28,7 +28,10 @@ type Settings = Pick<ClusterScenario, 'survivesHostLoss' | 'fencing'> & {
 };
 
 interface SettlingDependencies extends RestDependencies {
-  readonly observer: Pick<Observer<never>, 'faultsEnded' | 'isOperatorBusy' | 'hasInvariantHeld'>;
+  readonly observer: Pick<
+    Observer<never>,
+    'faultsEnded' | 'isOperatorBusy' | 'hasInvariantHeld' | 'invariantOpenSinceUs'
+  >;
   readonly coverage: Coverage;
   readonly loop: () => SimEventLoop;
   readonly settled: (() => boolean | Promise<boolean>) | undefined;
@@ -221,6 +224,7 @@ export class Settling {
 
   #warnOfUntested(): void {
     const { coverage, observer, settled, nodes } = this.#dependencies;
+    const { nowUs } = this.#world;
     // When `settled` ends a run, a plain `setTimeout` is most often the time limit of an open call.
     const isJob = ({ repeats, isAwaited }: PendingTimer): boolean =>
       repeats || isAwaited === true || settled === undefined;
@@ -232,6 +236,11 @@ export class Settling {
     if (settled !== undefined && nodes().length === 0) coverage.warn('settled got no node');
     if (this.#settings.invariant !== undefined && !observer.hasInvariantHeld) {
       coverage.warn('the invariant never got an answer');
+    } else if (
+      2 * (nowUs - (observer.invariantOpenSinceUs ?? nowUs)) >
+      nowUs - this.#timing.setUpUs
+    ) {
+      coverage.warn('the invariant waited for one answer all through the second half of the run');
     }
   }
 

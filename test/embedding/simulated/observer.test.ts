@@ -54,6 +54,14 @@ test('the invariant callback detects a violation that lasts one millisecond', as
   }
 });
 
+test('an invariant fails the run if it returns a function, or a thenable that rejects', async () => {
+  // biome-ignore lint/suspicious/noThenProperty: query builders return such objects.
+  const thenable = { then: (_: unknown, reject: (error: Error) => void) => reject(new Error()) };
+  for (const answer of [() => false, thenable]) {
+    assert.equal((await run({ invariant: () => answer })).violation?.checker, 'invariant');
+  }
+});
+
 test('an async invariant keeps being checked after the node that it queries crashes', async () => {
   const { violation } = await run({
     plan: planOf(
@@ -148,7 +156,7 @@ test("an unref'd timer does not keep a run going", async () => {
   assert.equal((await run({ agent: () => setInterval(boom, 2_000).unref() })).violation, null);
 });
 
-const UNTESTED: readonly [Partial<ClusterOptions>, RegExp][] = [
+const UNTESTED: readonly [Partial<ClusterOptions<unknown>>, RegExp][] = [
   [{ agent: () => setInterval(boom, 60_000), settled: () => true }, /timer never fired/],
   [{ plan: planOf({ kind: 'pause', host: 7, atUs: 0, forUs: 1 }) }, /names a host/],
   [
@@ -165,6 +173,14 @@ const UNTESTED: readonly [Partial<ClusterOptions>, RegExp][] = [
   ],
   [{ plan: planOf({ kind: 'pause', host: 0, atUs: 9_000_000, forUs: 1 }) }, /no fault happened/],
   [{ invariant: () => new Promise(() => {}) }, /never got an answer/],
+  [
+    {
+      setUp: () => ({ checks: 0 }),
+      invariant: (_, fakes) =>
+        (fakes as { checks: number }).checks++ === 0 || new Promise(() => {}),
+    },
+    /waited for one answer/,
+  ],
 ];
 
 test('a passing run warns about what it did not test, and emits each warning once per process', async ({

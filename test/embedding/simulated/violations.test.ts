@@ -203,6 +203,7 @@ const INVALID: readonly [object, RegExp][] = [
   [{ settled: true }, /settled cannot be true/],
   [{ plan: { faults: [] } }, /plan cannot be/],
   [{ plan: planOf({ kind: 'flood' } as never) }, /"flood", which is unknown/],
+  [{ plan: planOf({ kind: 'crash', host: 0, atMs: 1 } as never) }, /faults\[0\]\.atUs is missing/],
   [{ guests: { 'host-7': ['x'] } }, /"host-7"/],
   [{ guests: { 'host-0': ['x', 'x'] } }, /"x" twice/],
   [{ timing: { chaosMs: 1 } }, /"chaosMs"/],
