@@ -188,6 +188,9 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
         bulk.close();
       },
     });
+    // A test's teardown would otherwise run the agent's abort listeners on the real machine.
+    const stop = node.stop.bind(node);
+    node.stop = () => (this.loop.hasEnded ? Promise.resolve() : stop());
     this.#started.set(host, { node, signal: stopping.signal });
     if (this.#isSetUp) this.#startAgent(host);
   }

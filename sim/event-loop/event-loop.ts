@@ -25,31 +25,28 @@ import {
   allowOutput,
   confineListeners,
   outputSubstitute,
-  RealIoWatch,
   takeRejections,
+  watchRealIo,
 } from './real-world.ts';
 import { clockSubstitutes, randomSubstitutes, timerSubstitutes } from './substitutes.ts';
 import { SimTimers } from './timers.ts';
 
-/** The process to which the running code belongs. It follows promises, ticks and timers. */
+/**
+ * The process to which the running code belongs. It follows promises, ticks and timers, also after
+ * the run, so that an agent that is woken then is still kept from the real machine.
+ */
 const running = new AsyncLocalStorage<SimProcess>();
-/** The processes of ended runs that wait for something real, and so may wake. */
-const leftovers = new WeakSet<SimProcess>();
-let hasLeftovers = false;
 
 export class SimEventLoop implements Disposable {
   readonly observer: SimProcess;
   readonly timers: SimTimers;
   readonly files: SimFiles;
+  hasEnded = false;
   readonly #world: World;
   readonly #isExpected: (error: unknown, process: SimProcess) => boolean;
   readonly #jobs: JobQueue;
   readonly #processes = new Map<SimHost, SimProcess>();
   readonly #undo: readonly (() => void)[];
-  readonly #outside: OutsidePromises;
-  readonly #realIo: RealIoWatch;
-  /** Every process of the run, including those that have crashed. */
-  readonly #everStarted: SimProcess[] = [];
 
   /** An error that nothing caught fails the run, unless `isExpected` returns true for it. */
   constructor(world: World, isExpected: (error: unknown, process: SimProcess) => boolean) {
@@ -72,12 +69,7 @@ export class SimEventLoop implements Disposable {
     const outside = new OutsidePromises(() =>
       isSimulated() ? `${current().name}: the code at ${simulatedCaller()}` : null,
     );
-    this.#outside = outside;
     world.checkers.push({ name: 'tripwire', audit: () => outside.audit() });
-    this.#realIo = new RealIoWatch(
-      () => areTripwiresActive() && isSimulated(),
-      (kind) => this.#startedRealIo(kind),
-    );
     this.#undo = [
       outside.stop,
       intercept({
@@ -90,7 +82,10 @@ export class SimEventLoop implements Disposable {
       allowOutput(process.stderr),
       confineListeners(),
       takeRejections((reason) => this.#escaped('unhandled-rejection', reason)),
-      () => this.#realIo.stop(),
+      watchRealIo(
+        () => areTripwiresActive() && isSimulated(),
+        (kind) => this.#startedRealIo(kind),
+      ),
       () => bytes.end(),
     ];
     world.perform = (event) => this.#perform(event);
@@ -101,7 +96,6 @@ export class SimEventLoop implements Disposable {
     if (known?.isAlive()) return known;
     const started = hostProcess(host);
     this.#processes.set(host, started);
-    this.#everStarted.push(started);
     return started;
   }
 
@@ -126,13 +120,8 @@ export class SimEventLoop implements Disposable {
   [Symbol.dispose](): void {
     for (const undo of this.#undo) undo();
     this.#jobs[Symbol.dispose]();
-    if (this.#realIo.mayCallBack || this.#outside.isAwaited) {
-      for (const process of [this.observer, ...this.#everStarted]) leftovers.add(process);
-      hasLeftovers = true;
-      refuseLeftovers(isLeftover);
-    }
-    // Following the context slows every promise, so it goes on only to recognise leftovers.
-    if (!hasLeftovers) running.disable();
+    this.hasEnded = true;
+    refuseLeftovers(isSimulated);
   }
 
   #perform(event: SimEvent): void {
@@ -189,9 +178,4 @@ function simulatedCaller(): string {
 
 function isSimulated(): boolean {
   return running.getStore() !== undefined;
-}
-
-function isLeftover(): boolean {
-  const process = running.getStore();
-  return process !== undefined && leftovers.has(process);
 }

@@ -33,10 +33,6 @@ export class OutsidePromises {
     }) as () => void;
   }
 
-  get isAwaited(): boolean {
-    return this.#waits.size > 0;
-  }
-
   audit(): Finding | null {
     const [wait] = this.#waits.values();
     if (wait === undefined) return null;

@@ -16,53 +16,22 @@ const NATIVE: ReadonlySet<string> = new Set([
  */
 const HARMLESS = /^(?:ZLIB|BLOBREADER|SIGNALWRAP|\w+REQUEST)$/;
 
-/** Finished work is dropped when this much is remembered. */
-const WORK_BATCH = 256;
-
-/** A job of `node:crypto` or `node:zlib`. It has a callback only if it runs on a thread. */
-interface Work {
-  readonly ondone?: unknown;
-  readonly cb?: unknown;
-}
-
 /**
  * Reports real timers and I/O that no tripwire saw, such as a dynamic `import` or a `setTimeout`
- * that was saved before the tripwires were installed.
+ * that was saved before the tripwires were installed. Returns a function that ends the watch.
  */
-export class RealIoWatch {
-  readonly #hook: asyncHooks.AsyncHook;
-  #hasStarted = false;
-  #work: Work[] = [];
-
-  constructor(isSimulated: () => boolean, onStarted: (kind: string) => void) {
-    const init = (_id: number, kind: string, _trigger: number, resource: object): void => {
-      if (kind === 'PROMISE' || !NATIVE.has(kind) || !isSimulated()) return;
-      if (HARMLESS.test(kind)) return this.#remember(resource);
-      // A `Worker` that was saved early has no other place at which it can be stopped.
-      if (kind === 'WORKER') guard(resource, 'Worker', ['startThread'], PROCESS_ADVICE);
-      this.#hasStarted = true;
-      onStarted(kind);
-    };
-    this.#hook = asyncHooks.createHook({ init }).enable();
-  }
-
-  /** Whether something real may call simulated code after the run. */
-  get mayCallBack(): boolean {
-    return this.#hasStarted || this.#work.some(isOnThread);
-  }
-
-  stop(): void {
-    this.#hook.disable();
-  }
-
-  #remember(work: Work): void {
-    if (this.#work.length === WORK_BATCH) this.#work = this.#work.filter(isOnThread).slice(0, 1);
-    this.#work.push(work);
-  }
-}
-
-function isOnThread({ ondone, cb }: Work): boolean {
-  return typeof (ondone ?? cb) === 'function';
+export function watchRealIo(
+  isSimulated: () => boolean,
+  onStarted: (kind: string) => void,
+): () => void {
+  const init = (_id: number, kind: string, _trigger: number, resource: object): void => {
+    if (kind === 'PROMISE' || !NATIVE.has(kind) || HARMLESS.test(kind) || !isSimulated()) return;
+    // A `Worker` that was saved early has no other place at which it can be stopped.
+    if (kind === 'WORKER') guard(resource, 'Worker', ['startThread'], PROCESS_ADVICE);
+    onStarted(kind);
+  };
+  const hook = asyncHooks.createHook({ init }).enable();
+  return () => void hook.disable();
 }
 
 /** Takes all unhandled rejections away from the test runner. Returns a function that undoes this. */

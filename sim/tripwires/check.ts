@@ -15,6 +15,8 @@ export const PROCESS_ADVICE = 'a simulated host has no process of its own';
 const AGENT_ADVICE =
   'no seed could repeat it. Do this, and every import(), before the run, or give the agent a fake from setUp';
 const LEFTOVER_ADVICE = 'the run has ended, and its code must not go on to use the real machine';
+const WOKEN_ADVICE =
+  'the run woke this code, which began before it. Create it in the agent, or give the agent a fake from setUp';
 
 const MACHINE_ACCESS_ADVICE: ReadonlySet<string> = new Set([
   DISK_ADVICE,
@@ -28,7 +30,7 @@ const WRITES_TO_DESCRIPTOR = /^node:fs(?:\.| binding\.)write/;
 
 /** Takes over from the tripwires in a simulation that runs asynchronous code. */
 export interface Interceptor {
-  /** False for code that merely runs during the simulation, and gets the real functions. */
+  /** False for code from before the run that the run has woken. It keeps the real clocks. */
   isSimulated(): boolean;
   /** The simulated version of a function such as `Date.now`, if there is one for these arguments. */
   substitute(what: string, args: readonly unknown[]): AnyFunction | undefined;
@@ -107,7 +109,7 @@ export function intercept(next: Interceptor): () => void {
 }
 
 /**
- * Simulated code that waits for something real wakes after its run. From now on, the real machine
+ * Simulated code may be woken after its run, as by the test's teardown. From now on, the real machine
  * is refused between runs too whenever `test` returns true.
  */
 export function refuseLeftovers(test: () => boolean): void {
@@ -124,8 +126,11 @@ export function check(
   args: readonly unknown[] = [],
 ): AnyFunction | undefined {
   if (!mayTrip()) return undefined;
-  if (stepping === 0) return checkLeftover(what, instead, args);
-  if (interceptor?.isSimulated() === false || isFormattingStack()) return undefined;
+  if (stepping === 0 || interceptor?.isSimulated() === false) {
+    if (!usesMachine(what, instead, args)) return undefined;
+    return trip(what, stepping === 0 ? LEFTOVER_ADVICE : WOKEN_ADVICE);
+  }
+  if (isFormattingStack()) return undefined;
   // Modules are on the real disk. The loader's promises could not settle during a run.
   const isLoading = instead === DISK_ADVICE && READS_FILE.test(what) && isCalledByLoader();
   if (isLoading && !what.startsWith('node:fs/promises.')) return undefined;
@@ -133,17 +138,20 @@ export function check(
   if (substitute !== undefined || instead === null) return substitute;
   if (isOutput(what, args)) return undefined;
   if (interceptor !== null && USED_BY_NODE.test(what) && isCalledByNode()) return undefined;
-  const advice = interceptor === null ? instead : AGENT_ADVICE;
+  return trip(what, interceptor === null ? instead : AGENT_ADVICE);
+}
+
+function trip(what: string, advice: string): never {
   const error = new TripwireError(what.replace(/\.bigint$/, ''), advice);
   interceptor?.tripped(error);
   throw error;
 }
 
-function checkLeftover(what: string, instead: string | null, args: readonly unknown[]): undefined {
-  if (instead === null || !MACHINE_ACCESS_ADVICE.has(instead)) return;
-  if (isFormattingStack() || isOutput(what, args)) return;
-  if (READS_FILE.test(what) && isCalledByLoader() && !what.startsWith('node:fs/promises.')) return;
-  throw new TripwireError(what, LEFTOVER_ADVICE);
+/** Printing and loading modules do not count. */
+function usesMachine(what: string, instead: string | null, args: readonly unknown[]): boolean {
+  if (instead === null || !MACHINE_ACCESS_ADVICE.has(instead)) return false;
+  if (isFormattingStack() || isOutput(what, args)) return false;
+  return !(READS_FILE.test(what) && isCalledByLoader() && !what.startsWith('node:fs/promises.'));
 }
 
 function isOutput(what: string, [fd]: readonly unknown[]): boolean {

@@ -1,11 +1,12 @@
 /** An agent's calls must not reach the test's own directory, servers and child process. */
 import './saved-early.ts';
 import assert from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
 import childProcess, { execFile, execFileSync, spawn } from 'node:child_process';
 import cluster from 'node:cluster';
 import dgram from 'node:dgram';
 import dns from 'node:dns/promises';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import fs from 'node:fs';
 import http from 'node:http';
 import http2 from 'node:http2';
@@ -18,6 +19,7 @@ import { promisify } from 'node:util';
 import v8 from 'node:v8';
 import { Worker } from 'node:worker_threads';
 import { TripwireError } from '../../../sim/index.ts';
+import type { DwcpNode } from '../../../src/index.ts';
 import { until } from '../../util/until.ts';
 import { runToEnd, violationOf } from './agents.ts';
 import { early, realSetTimeout } from './saved-early.ts';
@@ -166,12 +168,16 @@ const WAITS: Readonly<Record<string, () => Promise<unknown>>> = {
   'compression on a thread': () => early.gzip('text'),
   'random bytes from a thread': () => early.randomBytes(1),
   'a promise from outside': () => outside,
+  'a promise of its own that the test resolves': () =>
+    new Promise<void>((resolve) => {
+      wake = resolve;
+    }),
 };
 let outside: Promise<unknown>;
+let wake: () => void;
 
 for (const [what, wait] of Object.entries(WAITS)) {
   test(`an agent woken by ${what} after its simulation has ended cannot run a command`, async () => {
-    let wake = ignore;
     outside = new Promise<void>((resolve) => {
       wake = resolve;
     });
@@ -189,6 +195,26 @@ for (const [what, wait] of Object.entries(WAITS)) {
     assert.match(String(outcome), /execFileSync.*the run has ended/);
   });
 }
+
+test('code from before the run that an agent wakes cannot run a command', async () => {
+  const touch = () => execFileSync('touch', [path]);
+  const jobs = new EventEmitter();
+  const worker = assert.rejects(once(jobs, 'job').then(touch), TripwireError);
+  for (const agent of [() => jobs.emit('job'), AsyncResource.bind(touch)]) {
+    assert.match((await violationOf(agent))?.message ?? '', /execFileSync.*the run woke this code/);
+  }
+  await worker;
+});
+
+test("stopping a node after its run does not run the agent's clean-up", async () => {
+  const nodes: DwcpNode[] = [];
+  await runToEnd((node, { signal }) => {
+    nodes.push(node);
+    signal.addEventListener('abort', () => fs.writeFileSync(path, ''));
+  });
+  await nodes[0]?.stop();
+  assert.deepEqual([nodes.length > 0, fs.existsSync(path)], [true, false]);
+});
 
 test('the blocked calls of the earlier tests had no real effect, and real I/O still works outside a simulation', async () => {
   // Each answer comes after whatever was sent on its channel before.
