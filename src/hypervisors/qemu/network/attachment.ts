@@ -152,7 +152,7 @@ export const attachmentSchema: z.ZodType<Attachment> = z.object({
   extras: z.array(z.object({ kind: text, value: text })).max(EXTRAS_MAX),
 });
 
-/** All that releases up to 35eca741 send and understand of a tap. */
+/** All that releases before 0.2.0 send and understand of a tap. */
 export interface LegacyTapDescription {
   readonly id: string;
   readonly isUp: boolean;

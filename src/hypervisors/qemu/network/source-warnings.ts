@@ -29,7 +29,7 @@ export function warnAboutTaps(
   }
 }
 
-/** Releases up to 35eca741 bring a tap up on its bridge, and do nothing else. */
+/** Releases before 0.2.0 bring a tap up on its bridge, and do nothing else. */
 function describeAdvancedTapSettings({
   mtu,
   bridge,

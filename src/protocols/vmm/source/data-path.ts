@@ -80,8 +80,8 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
 }
 
 /**
- * The size of the destination's buffer if pages must go there, and otherwise 0. Releases up to
- * 35eca741, which have no digest key, can verify only pages that arrive in that buffer.
+ * The size of the destination's buffer if pages must go there, and otherwise 0. Releases before
+ * 0.2.0, which have no digest key, can verify only pages that arrive in that buffer.
  */
 export function stagingBytesFor(offer: QemuEndpoint['memory'], digestKey: DigestKey): number {
   return offer.path === 'stream' && digestKey === null ? (offer.stagingBytes ?? 0) : 0;
