@@ -10,10 +10,9 @@ import { storageOf } from '../../../sim/hypervisor/disk/storage.ts';
 import { SimConnection } from '../../../sim/hypervisor/libvirt/connection.ts';
 import { Keepers } from '../../../sim/hypervisor/libvirt/keepers.ts';
 import { dataDirOf, SimRecordFiles } from '../../../sim/hypervisor/record-files.ts';
-import { calmPlan, simulate } from '../../../sim/index.ts';
-import { Operator } from '../../../sim/operations/operator/operator.ts';
-import { perform, type Script } from '../../../sim/operations/operator/script.ts';
-import type { OperationsRun } from '../../../sim/operations/run.ts';
+import { simulate } from '../../../sim/index.ts';
+import type { Operator } from '../../../sim/operations/operator/operator.ts';
+import type { Script } from '../../../sim/operations/operator/script.ts';
 import type { CatalogVm } from '../../../sim/operations/site/catalog.ts';
 import type { Site } from '../../../sim/operations/site/site.ts';
 import { virshResume, virshStart } from '../../../sim/operations/tasks/virsh.ts';
@@ -28,6 +27,7 @@ import { DiskStorage } from '../../../src/storage/records.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { withNestedGuests } from '../nested-guests.ts';
 import { planted } from '../planted.ts';
+import { playStory, untilVmsRun } from './story.ts';
 
 interface Scene {
   readonly site: Site;
@@ -46,27 +46,18 @@ const PASSED = 'story: passed';
  * shared one.
  */
 function finding(story: Story, domain: 'cache' | 'db' = 'cache'): string {
-  const onRun = ({ site }: OperationsRun): void => {
-    const op = new Operator(site, 'test');
-    function* script(): Script {
-      while (site.isCalm) yield* op.sleep(0.2);
-      // Only the story's own faults may strike.
-      site.isCalm = true;
-      yield* op.sleep(1.5);
-      const vm = site.vms.find(({ name }) => name === domain) ?? assert.fail();
-      const owner = op.hostOf(vm.name) ?? assert.fail();
-      yield* story({ site, op, vm, owner, other: site.world.hostAt(owner.index + 1) });
-      yield* op.sleep(6);
-      const runs = site.agents.log.vm(vm.name).runner !== null;
-      site.world.violate('story', libvirtLeftover(site) ?? (runs ? 'passed' : 'nothing runs'));
-    }
-    perform(site.world, script(), () => {});
-  };
   const disks = domain === 'db' ? (['sharedDisk'] as const) : [];
-  const scenario = operationsScenario({ features: ['domains', 'sharedRam', ...disks], onRun });
-  const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 60_000_000 } };
-  const { violation } = simulate(scenario, { seed: 1, hosts: 3, ...idle });
-  return `${violation?.checker}: ${violation?.message}`;
+  const violation = playStory({ features: ['domains', 'sharedRam', ...disks] }, function* (op) {
+    const { site } = op;
+    yield* untilVmsRun(op);
+    const vm = site.vms.find(({ name }) => name === domain) ?? assert.fail();
+    const owner = op.hostOf(vm.name) ?? assert.fail();
+    yield* story({ site, op, vm, owner, other: site.world.hostAt(owner.index + 1) });
+    yield* op.sleep(6);
+    const runs = site.agents.log.vm(vm.name).runner !== null;
+    site.world.violate('story', libvirtLeftover(site) ?? (runs ? 'passed' : 'nothing runs'));
+  });
+  return violation ?? 'the story did not end';
 }
 
 /** A migration in which `fault` strikes at the first such call to either libvirtd. */

@@ -2,17 +2,16 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { SimQemu } from '../../../sim/hypervisor/qemu/qemu.ts';
-import { calmPlan, type SimHost, simulate } from '../../../sim/index.ts';
-import { Operator } from '../../../sim/operations/operator/operator.ts';
-import { perform, type Script } from '../../../sim/operations/operator/script.ts';
-import type { OperationsRun } from '../../../sim/operations/run.ts';
+import type { SimHost } from '../../../sim/index.ts';
+import type { Operator } from '../../../sim/operations/operator/operator.ts';
+import type { Script } from '../../../sim/operations/operator/script.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
-import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import { decodeOutgoing, encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import type { MigrateOptions, MigrationStatus } from '../../../src/api.ts';
 import type { StoredRecord } from '../../../src/ports/storage.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';
+import { playStory } from './story.ts';
 
 const LIMIT_BYTES_PER_SEC = 1_000_000;
 /** QEMU then sends memory more slowly than the guest writes it. */
@@ -87,16 +86,7 @@ function statusesAfterRestart(
     }
     hasMoved = true;
   }
-  const onRun = ({ site }: OperationsRun): void =>
-    void perform(site.world, script(new Operator(site, 'test')), () => {});
-  const { violation } = simulate(operationsScenario({ features: [], onRun }), {
-    seed: SEED,
-    hosts: 3,
-    plan: calmPlan,
-    workload: { clients: 0 },
-    timing: { chaosUs: 20 * SECOND_US },
-  });
-  assert.equal(violation, null);
+  assert.equal(playStory({ features: [], durationSec: 20, seed: SEED }, script), null);
   assert.ok(hasMoved, 'the migration completes');
   return statuses;
 }
