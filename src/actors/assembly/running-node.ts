@@ -31,7 +31,6 @@ import { NODE_DEFAULTS } from '../../api.ts';
 import type { DomainHandle, Domains } from '../../ports/domains.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
-import type { Guest } from '../../ports/hypervisor.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 import type { Random } from '../../ports/random.ts';
 import type { ClusterRecovery } from '../../ports/recovery.ts';
@@ -40,16 +39,10 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { missedRecovery } from '../../protocols/recovery/record.ts';
-import { stoppedRefusal } from '../../protocols/vms/boot.ts';
-import {
-  unfinishedStopWarnings,
-  vmsAwaitingRestart,
-  wouldStopChangeState,
-} from '../../protocols/vms/restart/wanted.ts';
+import { unfinishedStopWarnings, vmsAwaitingRestart } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { type CallOptions, type CallWatcher, PendingCalls } from '../../util/open-calls.ts';
-import { completeFromPromise } from '../../util/promised.ts';
 import { agentUnavailableError } from '../calls.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
@@ -67,6 +60,7 @@ import type { NodeFlags } from '../rollout/flags.ts';
 import type { StateFacade } from '../sync/state/facade.ts';
 import { peerStatus } from '../view/view.ts';
 import { registerAdminChannel } from './admin-channel.ts';
+import { adoptHandle } from './adopt-handle.ts';
 import type { HostIdentity } from './host-identity.ts';
 import { startMigration } from './migration-session.ts';
 import { maintenanceFacade, PlacementFacade } from './placement-facade.ts';
@@ -180,33 +174,8 @@ export class RunningNode implements DwcpNode {
 
   adopt(guest: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
     const handle = this.#dependencies.substituteGuest?.(guest) ?? guest;
-    if ('domain' in handle) {
-      const adopt = (done: Completion<void>) =>
-        this.#node.commands.adoptDomain(handle.domain, done);
-      return this.#calls.begin(adopt, options).then(() => handle.name);
-    }
-    const { dataDir, qemu, directUnderKvm } = this.#options;
-    const managedGuest = this.#node.view.guests.get(handle.name);
-    if (
-      managedGuest !== undefined &&
-      handle.declareAgain?.({ dataDir, pid: managedGuest.pid }) === true
-    ) {
-      return Promise.resolve(handle.name);
-    }
-    return this.#calls.begin<string>((done) => {
-      const name = acceptGuestName(handle.name);
-      handle.check?.();
-      const { adoption, vms, view } = this.#node;
-      const adoptsProcess = handle.adoptsProcess === true;
-      const isHeldBack = !adoptsProcess && view.preparations.isNeeded();
-      const yieldsToStop = isHeldBack && wouldStopChangeState(name, vms.knowledge);
-      const open = (opened: Completion<Guest>): void => {
-        const refusal = yieldsToStop ? stoppedRefusal(name, vms.knowledge) : null;
-        if (refusal !== null) return opened(failed(refusal));
-        completeFromPromise(() => handle.open({ dataDir, qemu, directUnderKvm }), opened);
-      };
-      adoption.adopt({ name, open, adoptsProcess }, done);
-    }, options);
+    const dependencies = { node: this.#node, calls: this.#calls, settings: this.#options };
+    return adoptHandle(dependencies, handle, options);
   }
 
   release(guestName: string): Promise<void> {

@@ -222,13 +222,16 @@ function spawnActors(
     hasChangedCluster,
     recovery: opened.recovery,
   };
-  const { actor, adoption, offRecords } = spawnNodeActor(
-    host,
-    options,
-    dependencies,
-    state,
-    onDemandLinks,
-  );
+  const { actor, offRecords } = spawnNodeActor(host, options, dependencies, state, onDemandLinks);
+  const checks = (): SpawnedVms => vms;
+  const adoption = new Adoption({
+    host: options.id,
+    ownership,
+    node: actor,
+    view,
+    offRecords,
+    checks,
+  });
   log.beforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
@@ -409,8 +412,8 @@ function spawnNodeActor(
     'view' | 'recovery' | 'ownership' | 'volumes' | 'endReports' | 'hasChangedCluster'
   >,
   onDemandLinks: OnDemandLinks,
-): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly offRecords: OffRecords } {
-  const { view, recovery, ownership } = state;
+): Pick<SpawnedNode, 'actor'> & { readonly offRecords: OffRecords } {
+  const { recovery, ownership } = state;
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
   const offRecords = new OffRecords({ host: id, storage, ownership }, recovery.off);
   const actor = host.spawn(
@@ -432,11 +435,7 @@ function spawnNodeActor(
       ...cpuBudget(options.maxCpuPercent ?? 0, cpuUsedUs),
     }),
   );
-  return {
-    actor,
-    offRecords,
-    adoption: new Adoption({ host: id, ownership, node: actor, view, offRecords }),
-  };
+  return { actor, offRecords };
 }
 
 function cpuBudget(

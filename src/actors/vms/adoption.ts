@@ -13,6 +13,8 @@ import {
   mayStillRunError,
   type PreparationTime,
 } from '../../protocols/vms/adoption.ts';
+import type { StartPlan } from '../../protocols/vms/boot.ts';
+import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
@@ -27,12 +29,19 @@ import type { NodeView } from '../view/view.ts';
  */
 const REGISTER_TIMEOUT_MS = 10_000;
 
+export interface StartChecks {
+  readonly knowledge: HostKnowledge;
+  recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void;
+}
+
 export interface AdoptionDependencies {
   readonly host: string;
   readonly ownership: Ownership;
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
   readonly offRecords: OffRecords;
+  /** A function, because what it returns is built on this `Adoption`. */
+  readonly checks: () => StartChecks;
 }
 
 export interface AdoptionCandidate extends AdoptedVm {
@@ -67,7 +76,7 @@ export class Adoption {
   /** Completes with the guest's name once it is managed here. */
   adopt(candidate: AdoptionCandidate, done: Completion<string>): void {
     const { name } = candidate;
-    const { host, view } = this.#dependencies;
+    const { host, view, checks } = this.#dependencies;
     const pid = view.unresponsivePidByVm.get(name);
     // Refuse if an unresponsive process of this VM exists here. Registering in the log would not
     // prevent a second copy, because the log already names this host as the owner.
@@ -76,7 +85,9 @@ export class Adoption {
       return done(failed(guestStateError(`"${name}" is already managed here`)));
     }
     this.#busyVmNames.add(name);
-    const core = new Adopt(candidate, host, (entry) => this.#verdictOnRegistered(entry));
+    const core = new Adopt(candidate, checks().knowledge, (entry) =>
+      this.#verdictOnRegistered(entry),
+    );
     const preparation = this.#preparationTime(name);
     this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
   }
@@ -124,11 +135,13 @@ export class Adoption {
     return this.#dependencies.view.openMigrations().some(({ guest }) => guest === vm);
   }
 
-  #open({ name, open, isDomain }: AdoptionCandidate, done: Completion<Guest>): void {
-    if (!isDomain) return open(done);
-    this.#dependencies.offRecords.drop(name, (dropped) =>
-      dropped.ok ? open(done) : done(dropped),
-    );
+  #recheck(candidate: AdoptionCandidate, wasPrepared: boolean, done: Completion<void>): void {
+    const { name, plan, isDomain } = candidate;
+    const { checks, offRecords } = this.#dependencies;
+    const onChecked: Completion<void> = (checked) =>
+      checked.ok && isDomain ? offRecords.drop(name, done) : done(checked);
+    if (plan === undefined) onChecked(succeeded(undefined));
+    else checks().recheck(name, plan, wasPrepared, onChecked);
   }
 
   #step(run: AdoptionRun, input: AdoptInput): void {
@@ -150,8 +163,12 @@ export class Adoption {
         return ownership.propose(effect.command, REGISTER_TIMEOUT_MS, (outcome) =>
           step({ type: 'answered', outcome }),
         );
+      case 'recheck':
+        return this.#recheck(run.candidate, effect.wasPrepared, (outcome) =>
+          step({ type: 'rechecked', outcome }),
+        );
       case 'open':
-        return this.#open(run.candidate, (opened) => {
+        return run.candidate.open((opened) => {
           if (opened.ok) run.guest = opened.value;
           step({ type: 'opened', outcome: opened.ok ? succeeded(opened.value.reference) : opened });
         });

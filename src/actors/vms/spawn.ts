@@ -8,11 +8,10 @@ import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
-import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
-import { overruledStartRefusal, refusalToStartProcess } from '../../protocols/vms/boot.ts';
-import { CheckDiskWriters, diskConflictRefusal } from '../../protocols/vms/disk-writers.ts';
+import type { StartPlan } from '../../protocols/vms/boot.ts';
+import { CheckDiskWriters } from '../../protocols/vms/disk-writers.ts';
 import { APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
@@ -34,6 +33,7 @@ import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/defini
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
+import type { StartChecks } from './adoption.ts';
 import { askAll } from './ask-all.ts';
 import { definitionOf, maybeSnapshottedImages, unloggedSnapshotError } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
@@ -66,7 +66,7 @@ export interface VmsDependencies
 const ROUTE_PREFIX = 'vms';
 const DONE_INPUT: VmInput = { type: 'done' };
 
-export class SpawnedVms {
+export class SpawnedVms implements StartChecks {
   readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
   readonly listings: VmListings;
@@ -93,8 +93,6 @@ export class SpawnedVms {
     this.domains = new HostDomains({
       ...dependencies,
       definitions: this.#definitions,
-      refusalOfWriter: (vm, spec) => diskConflictRefusal(vm, spec, this.knowledge),
-      refusalOfOverruledStart: (vm, action) => overruledStartRefusal(vm, action, this.knowledge),
       releaseGuest: (guestName, done) =>
         tellOrFail(dependencies.node, { type: 'release', guestName, done }, done),
     });
@@ -150,6 +148,10 @@ export class SpawnedVms {
 
   run<T>(core: VmCore<T>, done: Completion<T>): void {
     tellOrFail(this.#procedures, { type: 'run', core, done }, done);
+  }
+
+  recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void {
+    runPlainSteps(this.#recheck(vm, plan, wasPrepared), done);
   }
 
   shutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
@@ -301,6 +303,20 @@ export class SpawnedVms {
     runPlainSteps(this.#checkDisks(vm, spec), (checked) => (checked.ok ? next() : fail(checked)));
   }
 
+  *#recheck(vm: string, plan: StartPlan, wasPrepared: boolean): Steps<void> {
+    const isBoot = plan.type === 'boot';
+    const spec = isBoot ? plan.spec : this.knowledge.specOf(vm);
+    if (spec === null) return;
+    if (wasPrepared) {
+      const problem = isBoot ? this.#check(vm, spec) : null;
+      if (problem !== null) throw problem;
+      yield* this.#checkDisks(vm, spec);
+    } else if (isBoot && plan.isChecked) {
+      // A failover's check came before the fencing, while the old process could still write.
+      yield* this.#checkOverlays(vm, spec);
+    }
+  }
+
   *#checkDisks(vm: string, spec: StoredSpec): Steps<void> {
     const { ports, volumes } = this.#dependencies;
     const { checkMounts } = ports;
@@ -352,39 +368,20 @@ export class SpawnedVms {
     else fingerprintBackingFiles(spec, (read) => (read.ok ? put(read.value) : done(read)));
   }
 
-  #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
-    const { adoption } = this.#dependencies;
-    const { spec } = action;
-    const problem = this.#check(vm, action.spec);
+  #boot(vm: string, plan: BootAction, done: Completion<unknown>): void {
+    const { adoption, ports } = this.#dependencies;
+    const { spec } = plan;
+    const problem = this.#check(vm, spec);
     if (problem !== null) return done(failed(problem));
     const adopt = (onProgress: OnSlowStart, adopted: Completion<unknown>): void => {
-      const open = (opened: Completion<Guest>): void =>
-        runPlainSteps(this.#open(vm, action, onProgress), opened);
+      const open = (opened: Completion<Guest>): void => {
+        if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened, onProgress);
+        else ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates, onProgress);
+      };
       const isDomain = spec.kind === 'libvirt';
-      adoption.adopt({ name: vm, open, isDomain, onStillPreparing: onProgress }, adopted);
+      adoption.adopt({ name: vm, plan, open, isDomain, onStillPreparing: onProgress }, adopted);
     };
     this.#slowProcesses.start(vm, spec, adopt, done);
-  }
-
-  *#open(vm: string, action: BootAction, onProgress: OnProgress): Steps<Guest> {
-    const { spec } = action;
-    // A failover's check came before the fencing, while the old process could still write.
-    if (action.isChecked) yield* this.#checkOverlays(vm, spec);
-    // The disks were checked before the embedder's preparation, which may have taken minutes.
-    else if (this.knowledge.needsPreparation?.()) yield* this.#checkDisks(vm, spec);
-    const refusal = refusalToStartProcess(vm, action, this.knowledge);
-    if (refusal !== null) throw refusal;
-    return yield* call<Guest>((opened) => {
-      if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened, onProgress);
-      else
-        this.#dependencies.ports.open(
-          vm,
-          spec,
-          opened,
-          this.#definitions.get(vm)?.templates,
-          onProgress,
-        );
-    });
   }
 
   #sendRequest(

@@ -1,6 +1,7 @@
 /**
  * Brings one process of a VM under this host's management. The VM is registered in the log before
- * its process starts, so nothing starts without a quorum. If the start fails, the VM is unregistered
+ * its process starts, so nothing starts without a quorum. What the start was decided on is checked
+ * again after that, and after the embedder's `prepare`. If the start fails, the VM is unregistered
  * once its process is gone.
  */
 import type { GuestReference } from '../../ports/hypervisor.ts';
@@ -10,10 +11,12 @@ import type {
   VmOwnership,
 } from '../../ports/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { DwcpError, failed, type Outcome, outcomeOf, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { StartVerdict } from '../ownership/custody.ts';
 import { Phases, type Transitions } from '../phases.ts';
+import { adoptionPlan, refusalToStartProcess, type StartPlan } from './boot.ts';
+import type { HostKnowledge } from './procedure.ts';
 
 export interface AdoptedVm {
   readonly name: string;
@@ -27,6 +30,8 @@ export interface AdoptedVm {
    * with `ERR_DWCP_OUTCOME_UNKNOWN`, the VM may be running and stays registered.
    */
   readonly isDomain?: boolean;
+  /** Absent if no procedure has decided on this start, as for the embedder's `adopt`. */
+  readonly plan?: StartPlan;
 }
 
 /**
@@ -38,7 +43,7 @@ export type PreparationTime = 'first' | 'registered';
 
 export type AdoptInput =
   | { readonly type: 'begin'; readonly preparation?: PreparationTime | undefined }
-  | { readonly type: 'prepared'; readonly outcome: Outcome<void> }
+  | { readonly type: 'prepared' | 'rechecked'; readonly outcome: Outcome<void> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
   | { readonly type: 'opened'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'managed' | 'killed'; readonly outcome: Outcome<unknown> };
@@ -46,6 +51,11 @@ export type AdoptInput =
 export type AdoptEffect =
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
   | { readonly type: 'prepare' | 'open' | 'kill' | 'detach' }
+  /**
+   * Repeats those checks of the plan that need I/O. For a domain, it then drops this host's note that
+   * the VM is off.
+   */
+  | { readonly type: 'recheck'; readonly wasPrepared: boolean }
   /** The process could not be killed, so this host no longer knows that the VM is off. */
   | { readonly type: 'dropOffNote' }
   | { readonly type: 'manage' | 'unregister'; readonly epoch: number }
@@ -57,6 +67,7 @@ type Phase =
   | 'preparing'
   | 'registering'
   | 'renewing'
+  | 'rechecking'
   | 'opening'
   | 'managing'
   | 'killing'
@@ -64,9 +75,10 @@ type Phase =
 
 const TRANSITIONS: Transitions<Phase> = {
   new: ['preparing', 'registering'],
-  preparing: ['registering', 'opening', 'ended'],
-  registering: ['renewing', 'preparing', 'opening', 'ended'],
+  preparing: ['registering', 'rechecking', 'ended'],
+  registering: ['renewing', 'preparing', 'rechecking', 'ended'],
   renewing: ['registering', 'ended'],
+  rechecking: ['opening', 'ended'],
   opening: ['managing', 'ended'],
   managing: ['killing', 'ended'],
   killing: ['ended'],
@@ -75,10 +87,12 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export class Adopt {
   readonly #adoptedVm: AdoptedVm;
-  readonly #host: string;
+  readonly #knowledge: HostKnowledge;
   readonly #startVerdictFor: (entry: VmOwnership) => StartVerdict;
   readonly #phases = new Phases<Phase>('an adoption', TRANSITIONS, 'new');
   #preparation: PreparationTime | undefined;
+  #plan: StartPlan | undefined;
+  #wasPrepared = false;
   #hasRetriedRegistration = false;
   #epoch = 0;
   /** No other process of the VM can be running here, so a failure may unregister it again. */
@@ -88,11 +102,12 @@ export class Adopt {
 
   constructor(
     adoptedVm: AdoptedVm,
-    host: string,
+    knowledge: HostKnowledge,
     startVerdictFor: (entry: VmOwnership) => StartVerdict,
   ) {
     this.#adoptedVm = adoptedVm;
-    this.#host = host;
+    this.#knowledge = knowledge;
+    this.#plan = adoptedVm.plan;
     this.#startVerdictFor = startVerdictFor;
   }
 
@@ -100,12 +115,14 @@ export class Adopt {
     switch (input.type) {
       case 'begin':
         if (!this.#adoptedVm.adoptsProcess) this.#preparation = input.preparation;
-        if (this.#preparation === 'first') return this.#enter('preparing', { type: 'prepare' });
-        return this.#register();
+        return this.#preparation === 'first' ? this.#prepare() : this.#register();
       case 'prepared':
         if (!input.outcome.ok) return this.#undo(input.outcome.error);
-        if (this.#preparation === 'first') return this.#register();
-        return this.#enter('opening', { type: 'open' });
+        // A node that has just started waits for handlers, even if its program has none.
+        this.#wasPrepared = this.#knowledge.needsPreparation?.() === true;
+        return this.#preparation === 'first' ? this.#register() : this.#recheck();
+      case 'rechecked':
+        return input.outcome.ok ? this.#openUnlessRefused() : this.#undo(input.outcome.error);
       case 'answered':
         if (this.#phases.is('registering')) return this.#onRegistered(input.outcome);
         return input.outcome.ok ? this.#register() : this.#finish(input.outcome);
@@ -121,14 +138,35 @@ export class Adopt {
     }
   }
 
+  #prepare(): Effects {
+    // Not earlier, or a host that is catching up with the log would take an old drain for a new one.
+    this.#plan ??= adoptionPlan(this.#adoptedVm.name, this.#knowledge);
+    return this.#enter('preparing', { type: 'prepare' });
+  }
+
+  #recheck(): Effects {
+    return this.#enter('rechecking', { type: 'recheck', wasPrepared: this.#wasPrepared });
+  }
+
+  #openUnlessRefused(): Effects {
+    const plan = this.#plan;
+    const { name } = this.#adoptedVm;
+    const checked = outcomeOf(
+      () => plan && refusalToStartProcess(name, plan, this.#knowledge, this.#wasPrepared),
+    );
+    const refusal = checked.ok ? checked.value : checked.error;
+    return refusal ? this.#undo(refusal) : this.#enter('opening', { type: 'open' });
+  }
+
   #register(): Effects {
-    const command = { type: 'register', vm: this.#adoptedVm.name, host: this.#host } as const;
+    const host = this.#knowledge.self;
+    const command = { type: 'register', vm: this.#adoptedVm.name, host } as const;
     return this.#enter('registering', { type: 'propose', command });
   }
 
   #onRegistered(answered: Outcome<OwnershipAnswer>): Effects {
     const { name: vm, adoptsProcess } = this.#adoptedVm;
-    const host = this.#host;
+    const host = this.#knowledge.self;
     const entry = registeredOwnershipOf(vm, host, answered);
     if (!entry.ok) return this.#finish(entry);
     const verdict = this.#startVerdictFor(entry.value);
@@ -136,10 +174,8 @@ export class Adopt {
     this.#isKnownOff = verdict === 'start';
     if (verdict === 'migrating')
       return this.#finish(failed(guestStateError(`"${vm}" is in a migration`)));
-    if (verdict === 'start' && this.#preparation === 'registered')
-      return this.#enter('preparing', { type: 'prepare' });
-    if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess))
-      return this.#enter('opening', { type: 'open' });
+    if (verdict === 'start' && this.#preparation === 'registered') return this.#prepare();
+    if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess)) return this.#recheck();
     if (verdict === 'mayRun' || this.#hasRetriedRegistration)
       return this.#finish(failed(mayStillRunError(vm, host)));
     this.#hasRetriedRegistration = true;

@@ -1,16 +1,30 @@
 /**
- * The last check before a VM boots. A host may stall between choosing the VM's files and
- * registering the VM, and meanwhile the VM may run elsewhere, write to other files and stop again.
- * Once the registration is applied, no other host can run the VM.
+ * The last check before a VM's process starts. A host may stall between deciding on a start and
+ * registering the VM, or wait for the embedder's `prepare`. Meanwhile the VM may be stopped, or run
+ * elsewhere and write to other files. Once the registration is applied, no other host can run the VM.
  */
 
 import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { unconfirmedStartError } from '../recovery/unconfirmed.ts';
 import { diskConflictRefusal } from './disk-writers.ts';
+import { type ExpectDomainAction, homeOf } from './domains/knowledge.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
-import { isRestartWanted, lastRunEnd } from './restart/wanted.ts';
+import { isRestartWanted, lastRunEnd, wouldStopChangeState } from './restart/wanted.ts';
+
+/** An embedder may adopt a VM on a host that takes no others, so only a change cancels that. */
+interface AdoptionPlan {
+  readonly type: 'adopt';
+  /** As in `BootAction`. */
+  readonly yieldsToStop: boolean;
+  readonly wasDrained: boolean;
+  readonly wasShuttingDown: boolean;
+}
+
+/** What a start was decided on, by dwcp, by `virsh start` or by the embedder's `adopt`. */
+export type StartPlan = BootAction | ExpectDomainAction | AdoptionPlan;
 
 /**
  * The action that boots the VM from `spec`. It notes the current version of the VM's definition and
@@ -20,29 +34,40 @@ export function bootAction(vm: string, spec: StoredSpec, knowledge: HostKnowledg
   return { type: 'boot', spec, version: knowledge.bootVersion(vm) };
 }
 
+export function adoptionPlan(vm: string, knowledge: HostKnowledge): StartPlan {
+  return {
+    type: 'adopt',
+    yieldsToStop: wouldStopChangeState(vm, knowledge),
+    wasDrained: knowledge.isDrained(knowledge.self),
+    wasShuttingDown: knowledge.isShuttingDown(),
+  };
+}
+
 /** Why this host takes no VM now, or null if it does. */
-export function hostUnavailableRefusal({
-  self,
-  isDrained,
-  isShuttingDown,
-}: HostKnowledge): DwcpError | null {
-  if (isShuttingDown()) return hostShuttingDownError(self);
-  return isDrained(self) ? hostDrainedError(self) : null;
+export function hostUnavailableRefusal(
+  { self, isDrained, isShuttingDown }: HostKnowledge,
+  adoption?: AdoptionPlan,
+): DwcpError | null {
+  if (isShuttingDown() && !adoption?.wasShuttingDown) return hostShuttingDownError(self);
+  return isDrained(self) && !adoption?.wasDrained ? hostDrainedError(self) : null;
 }
 
 /**
- * Returns an error if something that the boot was planned on has changed since, or null if the
+ * Returns an error if something that the start was planned on has changed since, or null if the
  * VM's process may start. Call it after this host is registered as the VM's owner.
  */
 export function refusalToStartProcess(
   vm: string,
-  action: BootAction,
+  plan: StartPlan,
   knowledge: HostKnowledge,
+  wasPrepared = false,
 ): DwcpError | null {
-  const { spec, version } = action;
-  const refusal = overruledStartRefusal(vm, action, knowledge);
-  if (refusal !== null) return refusal;
-  if (knowledge.bootVersion(vm) === version) return diskConflictRefusal(vm, spec, knowledge);
+  const mayBeOverruled = plan.type === 'boot' || wasPrepared;
+  const refusal = mayBeOverruled ? overruledStartRefusal(vm, plan, knowledge) : null;
+  if (refusal !== null || plan.type === 'adopt') return refusal;
+  if (plan.type === 'expectDomain') return domainStartRefusal(vm, knowledge);
+  if (knowledge.bootVersion(vm) === plan.version)
+    return diskConflictRefusal(vm, plan.spec, knowledge);
   const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
@@ -50,17 +75,29 @@ export function refusalToStartProcess(
 }
 
 /** Null unless a stop, a drain or the host's shutdown has come since the start began. */
-export function overruledStartRefusal(
+function overruledStartRefusal(
   vm: string,
-  { isRestart, yieldsToStop }: Pick<BootAction, 'isRestart' | 'yieldsToStop'>,
+  plan: StartPlan,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
   const isClaimed = knowledge.log().get(vm)?.by.type === 'claimed';
-  const hostRefusal = hostUnavailableRefusal(knowledge);
+  const hostRefusal = hostUnavailableRefusal(knowledge, plan.type === 'adopt' ? plan : undefined);
   if (hostRefusal !== null && !isClaimed) return hostRefusal;
-  if (isRestart && !isRestartWanted(vm, knowledge)) return restartNoLongerWantedError(vm);
-  return yieldsToStop ? stoppedRefusal(vm, knowledge) : null;
+  if (plan.type === 'boot' && plan.isRestart && !isRestartWanted(vm, knowledge))
+    return restartNoLongerWantedError(vm);
+  return plan.yieldsToStop ? stoppedRefusal(vm, knowledge) : null;
+}
+
+/** libvirt starts the definition that it has, so a newer one in the log is no reason to refuse. */
+function domainStartRefusal(vm: string, knowledge: HostKnowledge): DwcpError | null {
+  const { self, domains, log } = knowledge;
+  const spec = domains.get(vm)?.spec;
+  if (spec !== undefined && homeOf(spec, log().histories.get(vm)) === self)
+    return unconfirmedStartError(vm, log()) ?? diskConflictRefusal(vm, spec, knowledge);
+  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${vm}" has just run on another host`, {
+    hint: 'Start it with: dwcp vm start',
+  });
 }
 
 /** For a start that began before the VM was stopped. Null if no stop has come. */

@@ -14,6 +14,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../../src/util/errors.ts';
+import { Scene } from '../../protocols/vms/scene.ts';
 import { InstantOwnership } from './instant-ownership.ts';
 import { newStorage } from './node-world.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
@@ -44,7 +45,8 @@ class Host {
     const ownership = this.log.portOf('a');
     const { view } = this;
     const offRecords = new OffRecords({ host: 'a', storage: newStorage(), ownership }, new Map());
-    this.adoption = new Adoption({ host: 'a', ownership, node, view, offRecords });
+    const checks = () => ({ knowledge: new Scene().known, recheck: () => assert.fail() });
+    this.adoption = new Adoption({ host: 'a', ownership, node, view, offRecords, checks });
   }
 
   adopt(

@@ -13,6 +13,10 @@ const GUEST = memoryGuest({ name: 'vm', memoryBytes: SPEC.memoryBytes });
 const prepared = new WeakSet<DwcpNode>();
 const broken = new WeakSet<DwcpNode>();
 const adoptsAtStart = { isOn: false, seen: [] as string[] };
+const CLOSINGS = {
+  drained: (node: DwcpNode) => node.maintenance.drain(node.id),
+  'shutting down': (node: DwcpNode) => node.maintenance.prepareShutdown(),
+};
 
 runOnSimulatedNodes([
   ...(['before', 'after'] as const).map(
@@ -102,6 +106,48 @@ runOnSimulatedNodes([
       await node.adopt(GUEST);
     },
   },
+  ...Object.entries(CLOSINGS).map(
+    ([state, close]): EmbedderCase => ({
+      name: `an adoption fails if its host is ${state} after prepare, unless it already was before`,
+      run: async (cluster) => {
+        const node = cluster.node('host-0');
+        const follower = new Follower(node);
+        follower.decide = () => close(node);
+        await assert.rejects(node.adopt(GUEST), RegExp(`"host-0" is ${state}`));
+        assert.deepEqual(node.guests(), []);
+        await until(() => node.owners().length === 0);
+        follower.decide = () => {};
+        await node.adopt(GUEST);
+      },
+    }),
+  ),
+  ...[false, true].map((hasPrepare): EmbedderCase => {
+    let onStart = (_node: DwcpNode): void => {};
+    return {
+      name: `a program ${hasPrepare ? 'with' : 'without'} prepare can adopt a VM at once on a host that was drained while it was down`,
+      actors: () => [
+        {
+          ...probe,
+          initialState: (context) => {
+            onStart(context.node);
+            return probe.initialState(context);
+          },
+        },
+      ],
+      run: async (cluster) => {
+        await cluster.stop('host-1');
+        await cluster.node('host-0').maintenance.drain('host-1');
+        const adopted = new Promise((resolve) => {
+          onStart = (node) => {
+            onStart = () => {};
+            if (hasPrepare) new Follower(node);
+            resolve(node.adopt(GUEST));
+          };
+        });
+        await Promise.all([adopted, cluster.start('host-1')]);
+      },
+    };
+  }),
   {
     name: 'stopping a VM whose destination prepares for it fails, and says that it is migrating',
     run: async (cluster) => {

@@ -1,81 +1,112 @@
-/** What overrules a `virsh start` while the embedder's program prepares for the domain. */
+/** What cancels the start of a domain while the embedder's program prepares for it. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { calmPlan, simulate } from '../../../sim/index.ts';
 import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
-import { Operator } from '../../../sim/operations/operator/operator.ts';
-import { perform, type Script, wait } from '../../../sim/operations/operator/script.ts';
-import type { OperationsRun } from '../../../sim/operations/run.ts';
+import type { Operator } from '../../../sim/operations/operator/operator.ts';
+import { type Script, wait } from '../../../sim/operations/operator/script.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import { virshStart } from '../../../sim/operations/tasks/virsh.ts';
-import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
-import { succeeded } from '../../../src/util/errors.ts';
+import { DwcpError, succeeded } from '../../../src/util/errors.ts';
+import { playStory, untilVmsRun } from './story.ts';
 
 type Story = (op: Operator, home: SimHost, other: SimHost) => Script;
 
 const STOP = { type: 'stop', vm: 'cache', force: true } as const;
+const RUNS = 'story: runs';
+const OFF = 'story: off';
+
+/** Calls `begin`, and waits until a host's `prepare` runs. The returned script lets it succeed. */
+function* untilPreparing(op: Operator, begin: () => void): Script<Script> {
+  const { world, agents, copies } = op.site;
+  let hasAccepted = false;
+  const accept = yield* wait<() => void>((resume) => {
+    for (const host of world.hosts) {
+      (agents.node(host) ?? assert.fail()).view.preparations = {
+        isNeeded: () => true,
+        prepare: ({ vm }, done) => {
+          const answer = () => void host.after(0, 'prepared', () => done(succeeded(undefined)));
+          if (hasAccepted || vm !== 'cache') answer();
+          else resume(answer);
+          return () => {};
+        },
+      };
+    }
+    begin();
+  });
+  return (function* () {
+    hasAccepted = true;
+    accept();
+    yield* op.sleep(3);
+    world.violate('story', copies.of('cache').length > 0 ? 'runs' : 'off');
+  })();
+}
+
+function unmount({ site }: Operator, host: SimHost): void {
+  site.machine(host).mountProblem = () => new DwcpError('ERR_DWCP_NOT_MOUNTED', 'not mounted');
+}
 
 /** Ends the domain's run, starts it with virsh, and plays `story` during the preparation. */
-function outcomeOf(ending: 'stopped' | 'killed', story: Story): string | undefined {
-  function* script(op: Operator): Script {
+function outcomeOf(ending: 'stopped' | 'killed', story: Story): string | null {
+  return playStory({ features: ['domains', 'reboots'] }, function* (op) {
     const { site } = op;
-    while (site.isCalm) yield* op.sleep(0.2);
-    site.isCalm = true;
-    yield* op.sleep(1.5);
+    yield* untilVmsRun(op);
     const vm = site.vms.find(({ name }) => name === 'cache') ?? assert.fail();
     const home = op.hostOf(vm.name) ?? assert.fail();
     if (ending === 'stopped') yield* op.run(home, STOP);
     else site.copies.kill(site.copies.of(vm.name)[0] ?? assert.fail());
     while (op.ownerOf(home, vm.name) !== null) yield* op.sleep(0.1);
-    const accept = yield* wait<() => void>((resume) => {
-      for (const host of site.world.hosts) {
-        (site.agents.node(host) ?? assert.fail()).view.preparations = {
-          isNeeded: () => true,
-          prepare: (_, done) => {
-            host.after(0, 'prepare', () => resume(() => done(succeeded(undefined))));
-            return () => {};
-          },
-        };
-      }
-      virshStart(site, vm, home);
-    });
+    const finish = yield* untilPreparing(op, () => virshStart(site, vm, home));
     yield* story(op, home, site.world.hostAt(home.index + 1));
-    home.after(0, 'prepared', accept);
-    yield* op.sleep(3);
-    site.world.violate('story', site.copies.of(vm.name).length > 0 ? 'runs' : 'off');
-  }
-  const onRun = ({ site }: OperationsRun): void =>
-    void perform(site.world, script(new Operator(site, 'test')), () => {});
-  const scenario = operationsScenario({ features: ['domains'], onRun });
-  const idle = { plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 60 * SECOND_US } };
-  return simulate(scenario, { seed: 1, hosts: 3, ...idle }).violation?.message;
+    yield* finish;
+  });
 }
 
 it('a stop through another host fails, and names the host that prepares for the domain', () => {
   const story: Story = function* (op, home, other) {
     assert.match(errorTextOf(yield* op.run(other, STOP)), RegExp(`starting on "${home.name}"`));
   };
-  assert.equal(outcomeOf('stopped', story), 'runs');
+  assert.equal(outcomeOf('stopped', story), RUNS);
 });
 
 it('a stop of a domain that had ended unasked succeeds, and cancels virsh start', () => {
   const story: Story = function* (op, _, other) {
     assert.equal(errorTextOf(yield* op.run(other, STOP)), '');
   };
-  assert.equal(outcomeOf('killed', story), 'off');
+  assert.equal(outcomeOf('killed', story), OFF);
 });
 
 it('a drain of the host cancels virsh start', () => {
   const story: Story = function* (op, { name: host }, other) {
     assert.ok((yield* op.run(other, { type: 'setDrained', host, isDrained: true })).ok);
   };
-  assert.equal(outcomeOf('stopped', story), 'off');
+  assert.equal(outcomeOf('stopped', story), OFF);
 });
 
 it('a shutdown of the host cancels virsh start', () => {
   const story: Story = function* (op, home) {
     assert.ok((yield* op.run(home, { type: 'prepareShutdown', isPowerOff: false })).ok);
   };
-  assert.equal(outcomeOf('stopped', story), 'off');
+  assert.equal(outcomeOf('stopped', story), OFF);
+});
+
+it('storage that is unmounted meanwhile cancels virsh start', () => {
+  const story: Story = function* (op, home) {
+    yield* op.sleep(1);
+    unmount(op, home);
+  };
+  assert.equal(outcomeOf('stopped', story), OFF);
+});
+
+it('a failover boots the domain only if its storage is still mounted', () => {
+  const failOver = (isMounted: boolean): string | null =>
+    playStory({ features: ['domains', 'reboots', 'fencing'] }, function* (op) {
+      const { site } = op;
+      yield* untilVmsRun(op);
+      const owner = site.machine(op.hostOf('cache') ?? assert.fail());
+      const finish = yield* untilPreparing(op, () => owner.powerOff(100 * SECOND_US, false));
+      if (!isMounted) for (const host of site.world.hosts) unmount(op, host);
+      yield* finish;
+    });
+  assert.deepEqual([true, false].map(failOver), [RUNS, OFF]);
 });

@@ -13,10 +13,12 @@ import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import {
   type DomainAction,
   type DomainKnowledge,
+  type ExpectDomainAction,
   homeOf,
   type LoggedDomain,
 } from '../../../protocols/vms/domains/knowledge.ts';
 import type { VmInput } from '../../../protocols/vms/procedure.ts';
+import { assert } from '../../../util/assert.ts';
 import {
   type Completion,
   DwcpError,
@@ -35,14 +37,11 @@ import { GuardedUuidList } from './hook-list.ts';
 
 export interface DomainDependencies extends KnowledgeDependencies {
   readonly definitions: Shelf<Definition>;
-  readonly refusalOfWriter: (vm: string, spec: DomainSpec) => DwcpError | null;
-  readonly refusalOfOverruledStart: (vm: string, action: ExpectAction) => DwcpError | null;
   readonly releaseGuest: (vm: string, done: Completion<void>) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
 type SharedDiskSpec = Pick<DomainSpec, 'sharedDisks'>;
-type ExpectAction = Extract<DomainAction, { readonly type: 'expectDomain' }>;
 
 /** The domains among one state of the definitions. */
 interface DomainIndex {
@@ -290,26 +289,19 @@ export class HostDomains {
   #expectStart(
     libvirt: LocalLibvirt,
     vm: string,
-    action: ExpectAction,
+    plan: ExpectDomainAction,
     registered: Completion<unknown>,
   ): void {
-    const { adoption, warn, self, view, refusalOfOverruledStart, refusalOfWriter } =
-      this.#dependencies;
-    const isHeldBack = view.preparations.isNeeded();
+    const { adoption, warn } = this.#dependencies;
     let isAllowed = false;
     const open = (opened: Completion<Guest>): void => {
-      // The VM may have run elsewhere between the hook's question and the registration.
       const spec = this.domainKnowledge.get(vm)?.spec;
-      if (spec === undefined || this.homeOf(vm, spec) !== self)
-        return opened(failed(ranElsewhereError(vm)));
-      const refusal =
-        (isHeldBack ? refusalOfOverruledStart(vm, action) : null) ?? refusalOfWriter(vm, spec);
-      if (refusal !== null) return opened(failed(refusal));
+      assert(spec !== undefined, 'a domain without a definition is refused before it is opened');
       isAllowed = true;
       registered(succeeded(undefined));
-      libvirt.attach(vm, action.sharedDisks, this.#whileStarting(libvirt, vm, spec, opened));
+      libvirt.attach(vm, spec.sharedDisks, this.#whileStarting(libvirt, vm, spec, opened));
     };
-    adoption.adopt({ name: vm, open, isDomain: true }, (adopted) => {
+    adoption.adopt({ name: vm, plan, open, isDomain: true }, (adopted) => {
       if (!isAllowed) registered(adopted);
       else if (!adopted.ok)
         warn(
@@ -362,10 +354,4 @@ export function noLibvirtError(host: string): DwcpError {
       hint: 'Start libvirtd or virtqemud, or set libvirt.socket in agent.yaml. See: dwcp doctor --libvirt',
     },
   );
-}
-
-function ranElsewhereError(vm: string): DwcpError {
-  return new DwcpError('ERR_DWCP_NOT_OWNER', `"${vm}" has just run on another host`, {
-    hint: 'Start it with: dwcp vm start',
-  });
 }

@@ -108,11 +108,7 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       };
       return this.enter('placing', { type: 'putDomain', domain });
     }
-    return this.enter('registering', {
-      type: 'expectDomain',
-      sharedDisks: spec.sharedDisks,
-      yieldsToStop: this.#yieldsToStop,
-    });
+    return this.enter('registering', { type: 'expectDomain', yieldsToStop: this.#yieldsToStop });
   }
 }
 

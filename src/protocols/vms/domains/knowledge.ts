@@ -34,14 +34,15 @@ export type DomainAction =
   | { readonly type: 'guardDomain'; readonly uuid: string; readonly adopter: string }
   /** Registers this host as the owner of the running domain, and manages it. */
   | { readonly type: 'attachDomain'; readonly sharedDisks: readonly string[] }
-  /** Registers this host as the owner, and completes. The domain is managed once it has started. */
-  | {
-      readonly type: 'expectDomain';
-      readonly sharedDisks: readonly string[];
-      /** As in `BootAction`. */
-      readonly yieldsToStop: boolean;
-    }
+  | ExpectDomainAction
   | { readonly type: 'releaseGuest' };
+
+/** Registers this host as the owner, and completes. The domain is managed once it has started. */
+export interface ExpectDomainAction {
+  readonly type: 'expectDomain';
+  /** As in `BootAction`. */
+  readonly yieldsToStop: boolean;
+}
 
 export type DomainRead =
   | { readonly type: 'domainRead'; readonly domain: LocalDomain | null }
