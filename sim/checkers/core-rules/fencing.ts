@@ -30,7 +30,7 @@ class Death {
   }
 
   poll(): Effects {
-    return this.fencer.step({ type: 'look', nowUs: this.#nowUs });
+    return this.fencer.step({ type: 'poll', nowUs: this.#nowUs });
   }
 
   proveAfter(us: number): Effects {

@@ -33,7 +33,7 @@ type AuditorMessage =
   | PeerEvent
   | { readonly type: 'computed'; readonly state: StateDigest }
   | { readonly type: 'applied' }
-  | { readonly type: 'rested'; readonly since: LogPoint };
+  | { readonly type: 'idleDelayElapsed'; readonly since: LogPoint };
 
 type Context = ActorContext<AuditorMessage>;
 
@@ -84,7 +84,7 @@ class Auditor {
     switch (message.type) {
       case 'applied':
         return this.#awaitIdle(context);
-      case 'rested':
+      case 'idleDelayElapsed':
         return this.#onIdleTimer(message.since, context);
       case 'computed':
         return this.#onDigestComputed(message.state);
@@ -100,7 +100,7 @@ class Auditor {
 
   #awaitIdle(context: Context): void {
     const since = this.#options.log.point;
-    context.setTimer('rest', context.nowUs() + IDLE_DELAY_US, { type: 'rested', since });
+    context.setTimer('rest', context.nowUs() + IDLE_DELAY_US, { type: 'idleDelayElapsed', since });
   }
 
   #onIdleTimer(since: LogPoint, context: Context): void {

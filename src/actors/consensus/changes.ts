@@ -70,7 +70,7 @@ export type ChangesMessage =
   | { readonly type: 'join'; readonly address: HostPort; readonly done: ChangeCompletion }
   | { readonly type: 'called'; readonly outcome: Outcome<string> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
-  | { readonly type: 'look' };
+  | { readonly type: 'poll' };
 
 /** This host's own request to join a cluster. */
 interface JoinRequest {
@@ -161,7 +161,7 @@ class GroupChangeActor {
         return this.#end(message.outcome, context);
       case 'answered':
         return this.#onProposalAnswer(message.outcome, context);
-      case 'look':
+      case 'poll':
         return this.#poll(context);
     }
   }
@@ -273,7 +273,7 @@ class GroupChangeActor {
     }
     const nowUs = context.nowUs();
     if (nowUs < activeChange.deadlineUs) {
-      return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
+      return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     }
     this.#giveUp(activeChange.change, context);
   }

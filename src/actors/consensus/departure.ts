@@ -24,7 +24,7 @@ export interface DepartureOptions {
 }
 
 export interface DepartureMessage {
-  readonly type: 'look';
+  readonly type: 'poll';
 }
 
 const POLL_INTERVAL_US = 100_000;
@@ -74,7 +74,7 @@ class DepartureActor {
       return context.effect(() => log.beforeLeaving(() => this.#halt(decision)));
     }
     if (!facts.isDismissed && !log.isLeaving) return;
-    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
+    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
   }
 
   #halt(decision: DepartureDecision): void {

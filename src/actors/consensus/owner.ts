@@ -76,7 +76,7 @@ export type OwnerMessage =
   | { readonly type: 'upgradeOver' }
   | { readonly type: 'mayJoin' }
   | { readonly type: 'keptJoined'; readonly outcome: Outcome<void> }
-  | { readonly type: 'tookBack'; readonly error: DwcpError };
+  | { readonly type: 'rolledBack'; readonly error: DwcpError };
 
 interface Proposal {
   readonly id: number;
@@ -158,7 +158,7 @@ class OwnerActor {
       case 'keptJoined':
         if (message.outcome.ok) return this.#send(this.#beginProposal, context);
         return this.#end(message.outcome.error, context);
-      case 'tookBack':
+      case 'rolledBack':
         return this.#end(message.error, context);
     }
   }
@@ -299,7 +299,7 @@ class OwnerActor {
 
   #rollBackBoot(error: DwcpError, context: Context): void {
     const { storage, boot } = this.#options;
-    const onRolledBack = context.completion<void>(() => ({ type: 'tookBack', error }));
+    const onRolledBack = context.completion<void>(() => ({ type: 'rolledBack', error }));
     context.effect(() => undoBoot(storage, boot, onRolledBack));
   }
 

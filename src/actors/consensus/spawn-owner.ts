@@ -91,7 +91,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   };
   const checkForDeparture = (): void => {
     const { isDismissed, vote } = departureFacts();
-    if (isDismissed || vote === 'released') departureRef?.tell({ type: 'look' });
+    if (isDismissed || vote === 'released') departureRef?.tell({ type: 'poll' });
   };
   const log: AppliedLog = new AppliedLog(eraStart, (status) => {
     if (status?.phase === 'halted') return onHalt(logWriteError(dataDir, status.problem));

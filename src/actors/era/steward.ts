@@ -63,7 +63,7 @@ export type StewardMessage =
   | { readonly type: 'convicted'; readonly convictions: Convictions }
   | { readonly type: 'collected'; readonly outcome: Outcome<readonly VoterKey[]> }
   | { readonly type: 'answered'; readonly outcome: Outcome<void> }
-  | { readonly type: 'look' | 'lookForOwnEnd' | 'review' };
+  | { readonly type: 'poll' | 'pollOwnEnd' | 'review' };
 
 interface ActiveChange {
   readonly draft: ProposalDraft;
@@ -123,9 +123,9 @@ class Steward {
           : this.#end(message.outcome);
       case 'answered':
         return message.outcome.ok ? this.#poll(context) : this.#end(message.outcome);
-      case 'look':
+      case 'poll':
         return this.#poll(context);
-      case 'lookForOwnEnd':
+      case 'pollOwnEnd':
         return this.#pollOwnRemoval(context);
       case 'suspected':
         this.#reputation.suspect(message.host, message.reason, context.nowUs());
@@ -227,7 +227,7 @@ class Steward {
     const { host, log } = this.#options;
     if (this.#activeChange?.draft.removes?.host !== host) return;
     if (log.isLeaving) return this.#end(succeeded(undefined));
-    context.setTimer('ownEnd', context.nowUs() + POLL_INTERVAL_US, { type: 'lookForOwnEnd' });
+    context.setTimer('ownEnd', context.nowUs() + POLL_INTERVAL_US, { type: 'pollOwnEnd' });
   }
 
   #propose(command: OwnershipCommand, done: Completion<void>): void {
@@ -257,7 +257,7 @@ class Steward {
       );
     }
     if (context.nowUs() >= deadlineUs) return this.#end(failed(changeTimeoutError()));
-    context.setTimer('look', context.nowUs() + POLL_INTERVAL_US, { type: 'look' });
+    context.setTimer('look', context.nowUs() + POLL_INTERVAL_US, { type: 'poll' });
   }
 
   #end(outcome: Outcome<void>): void {

@@ -93,7 +93,7 @@ export class LinkCodecSelector {
   }
 
   #schedulePoll(context: LinkContext): void {
-    context.setTimer('probe', context.nowUs() + PROBE_POLL_US, { type: 'lookAtProbe' });
+    context.setTimer('probe', context.nowUs() + PROBE_POLL_US, { type: 'pollProbe' });
   }
 
   #endProbe(): void {

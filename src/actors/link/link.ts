@@ -127,7 +127,7 @@ export class Link {
         return this.#modes.setPolicy(message.policy, context);
       case 'willSend':
         return this.#modes.codec.willSend(message.bytes, context);
-      case 'lookAtProbe':
+      case 'pollProbe':
         return this.#modes.codec.pollProbe(context);
       case 'mode':
         return this.#modes.receive(message.what, context);
@@ -151,7 +151,7 @@ export class Link {
       case 'streamTrouble':
         if (message.session === this.#session?.number) this.#session.streamError = message.error;
         return;
-      case 'lookForStreams':
+      case 'pollStreams':
         if (message.session !== this.#session?.number) return;
         this.#checkStreams(this.#session, context);
         return;
@@ -276,7 +276,7 @@ export class Link {
   }
 
   #scheduleStreamCheck(atUs: number, session: LinkSession, context: LinkContext): void {
-    context.setTimer('look', atUs, { type: 'lookForStreams', session: session.number });
+    context.setTimer('look', atUs, { type: 'pollStreams', session: session.number });
   }
 
   /**

@@ -27,10 +27,10 @@ export type LinkMessage =
   | { readonly type: 'streamTrouble'; readonly session: number; readonly error: DwcpError }
   | { readonly type: 'streamGone'; readonly session: number; readonly gone: Terminated }
   | { readonly type: 'tick' }
-  | { readonly type: 'lookForStreams'; readonly session: number }
+  | { readonly type: 'pollStreams'; readonly session: number }
   | { readonly type: 'climb' }
-  | { readonly type: 'lookAtProbe' }
-  | { readonly type: 'mode'; readonly what: 'sample' | 'late' | 'look' }
+  | { readonly type: 'pollProbe' }
+  | { readonly type: 'mode'; readonly what: 'sample' | 'late' | 'poll' }
   | { readonly type: 'flush' };
 
 /** If the link's mailbox is full, the transport closes the stream and the peer dials again. */

@@ -146,10 +146,10 @@ export class LinkModeController {
     else this.#publishView(context);
   }
 
-  receive(what: 'sample' | 'late' | 'look', context: LinkContext): void {
+  receive(what: 'sample' | 'late' | 'poll', context: LinkContext): void {
     if (this.#activeTransport === null) return;
     if (what === 'sample') return this.#sample(this.#activeTransport, context);
-    if (what === 'look') return this.#poll(this.#activeTransport, context);
+    if (what === 'poll') return this.#poll(this.#activeTransport, context);
     this.#run({ type: 'late', nowUs: context.nowUs() }, context);
   }
 
@@ -318,7 +318,7 @@ export class LinkModeController {
       this.#isAdoptionPollDone = false;
       context.setTimer('mode-look', nowUs + ADOPTION_POLL_INTERVAL_US, {
         type: 'mode',
-        what: 'look',
+        what: 'poll',
       });
     } else if (type === 'rolledBack') {
       this.#governor.onModeChanged(nowUs, change.from, change.forced);
@@ -346,7 +346,7 @@ export class LinkModeController {
         nowUs + (isIdle ? IDLE_SAMPLE_INTERVAL_US : ADOPTION_POLL_INTERVAL_US),
         {
           type: 'mode',
-          what: 'look',
+          what: 'poll',
         },
       );
     }

@@ -19,7 +19,7 @@ import { NonMemberPeerExpiry } from './unlinked-peers.ts';
 export type LinkKeeperMessage =
   | PeerEvent
   | HostsChangedMessage
-  | { readonly type: 'look' }
+  | { readonly type: 'poll' }
   /**
    * Opens links to the hosts that the placement planner may migrate VMs to. `onLinked` is called
    * when each of those links is up or has timed out.
@@ -84,7 +84,7 @@ export class LinkKeeper {
         this.#surveyCallbacks.push(message.onLinked);
         return this.#poll(context);
       case 'hosts':
-      case 'look':
+      case 'poll':
         return this.#poll(context);
     }
   }
@@ -101,7 +101,7 @@ export class LinkKeeper {
     for (const peer of this.#placementCandidates ?? []) needs.use(peer);
     const wantedPeers = needs.wanted(nowUs, isDown);
     this.#step(
-      { type: 'look', wanted: wantedPeers, open: peers.opened().map(({ id }) => id) },
+      { type: 'poll', wanted: wantedPeers, open: peers.opened().map(({ id }) => id) },
       context,
     );
     context.effect(onPolled);
@@ -120,7 +120,7 @@ export class LinkKeeper {
     const atUs = isSurveying
       ? nowUs + SURVEY_POLL_US
       : firstAlignedTickUs(nowUs, LINK_REVIEW_INTERVAL_US);
-    context.setTimer('look', atUs, { type: 'look' });
+    context.setTimer('look', atUs, { type: 'poll' });
   }
 
   #step(input: LinkLeaseInput, context: Context): void {

@@ -65,7 +65,7 @@ export class OnDemandLinks {
 
   setNeighbours(hosts: readonly string[]): void {
     this.#needs.neighbours = hosts;
-    this.#linkKeeper.tell({ type: 'look' });
+    this.#linkKeeper.tell({ type: 'poll' });
   }
 
   /**
@@ -97,7 +97,7 @@ export class OnDemandLinks {
   use(peer: string): boolean {
     if (!this.#dependencies.peers.isOnDemand(peer)) return false;
     // Mark the link as in use even if it is already up, because the peer may be about to close it.
-    if (this.#needs.use(peer)) this.#linkKeeper.tell({ type: 'look' });
+    if (this.#needs.use(peer)) this.#linkKeeper.tell({ type: 'poll' });
     return this.isIdle(peer);
   }
 

@@ -79,14 +79,14 @@ export class LinkForecasts {
   }
 }
 
-type SampleMessage = { readonly type: 'look' };
+type SampleMessage = { readonly type: 'poll' };
 
 export function forecastActor(
   forecasts: LinkForecasts,
 ): SpawnOptions<LinkForecasts, SampleMessage> {
   const scheduleSample = (context: ActorContext<SampleMessage>): void =>
     context.setTimer('look', nextAlignedTickUs(context.nowUs(), LINK_SAMPLE_INTERVAL_US), {
-      type: 'look',
+      type: 'poll',
     });
   return {
     name: 'forecast',

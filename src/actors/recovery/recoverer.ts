@@ -49,7 +49,7 @@ interface RecoverCommand {
 export type RecovererMessage =
   | PeerEvent
   | RecoverCommand
-  | { readonly type: 'look' }
+  | { readonly type: 'poll' }
   | { readonly type: 'ended'; readonly outcome: Outcome<RecoveryReport> };
 
 type Context = ActorContext<RecovererMessage>;
@@ -114,8 +114,8 @@ class Recoverer {
     switch (message.type) {
       case 'recover':
         return this.#begin(message, context);
-      case 'look':
-        return this.#step({ type: 'look', nowUs: context.nowUs() }, context);
+      case 'poll':
+        return this.#step({ type: 'poll', nowUs: context.nowUs() }, context);
       case 'envelope':
         return this.#onMessage(message.peer, message.envelope.body ?? new Uint8Array(), context);
       case 'ended':
@@ -140,7 +140,7 @@ class Recoverer {
     const mayAnswer = (host: string): boolean => awaitsLink(host) || view.links.has(host);
     const inquiry = new SurvivorInquiry({ peers: () => [...peers], mayAnswer }, context.nowUs());
     this.#activeRecovery = { id: randomHex(random, 8), order, inquiry };
-    this.receive({ type: 'look' }, context);
+    this.receive({ type: 'poll' }, context);
   }
 
   #onMessage(host: string, body: Uint8Array, context: Context): void {
@@ -158,7 +158,8 @@ class Recoverer {
     const { id, order, inquiry } = this.#activeRecovery;
     for (const effect of inquiry.step(input)) {
       if (effect.type === 'ask') this.#send(effect.peer, { id }, context);
-      else if (effect.type === 'lookAgain') context.setTimer('look', effect.atUs, { type: 'look' });
+      else if (effect.type === 'schedulePoll')
+        context.setTimer('look', effect.atUs, { type: 'poll' });
       else if (effect.type === 'giveUp')
         this.#end(failed(unresponsiveHostsError(effect.silent)), context);
       else this.#decide(order, effect.answers, context);

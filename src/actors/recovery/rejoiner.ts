@@ -27,7 +27,7 @@ export interface RejoinerDependencies extends Pick<SpawnedGroup, 'log' | 'replic
 }
 
 type Phase = 'removing' | 'joining' | 'voting' | 'done';
-type Message = { readonly type: 'look' | 'answered' };
+type Message = { readonly type: 'poll' | 'answered' };
 
 const TRANSITIONS: Transitions<Phase> = {
   removing: ['joining'],
@@ -66,9 +66,9 @@ class Rejoiner {
   }
 
   receive({ type }: Message, context: ActorContext<Message>): void {
-    if (type === 'look') return this.#poll(context);
+    if (type === 'poll') return this.#poll(context);
     if (this.#phases.is('done')) return;
-    context.setTimer('look', context.nowUs() + REJOIN_POLL_INTERVAL_US, { type: 'look' });
+    context.setTimer('look', context.nowUs() + REJOIN_POLL_INTERVAL_US, { type: 'poll' });
   }
 
   #poll(context: ActorContext<Message>): void {

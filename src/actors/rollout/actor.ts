@@ -14,7 +14,7 @@ import type { Rollouts } from './rollouts.ts';
  * A `MigrationObserved` message reports a finished migration. If the mailbox is full it is dropped, and that
  * migration is simply missing from the roll-out's statistics.
  */
-export type RolloutMessage = PeerEvent | MigrationObserved | { readonly type: 'look' };
+export type RolloutMessage = PeerEvent | MigrationObserved | { readonly type: 'poll' };
 
 const ROLLOUT_REVIEW_INTERVAL_US = 1_000_000;
 
@@ -37,7 +37,7 @@ export function rolloutActor(
   const reviewFlags = (core: RolloutCore, context: ActorContext<RolloutMessage>): RolloutCore => {
     for (const flag of FLAGS) review(core, flag, context.nowUs());
     context.setTimer('look', firstAlignedTickUs(context.nowUs(), ROLLOUT_REVIEW_INTERVAL_US), {
-      type: 'look',
+      type: 'poll',
     });
     return core;
   };
@@ -48,7 +48,7 @@ export function rolloutActor(
     behavior: (core, message, context) => {
       if (message.type === 'moved' && trustsPeers())
         context.effect(() => rollouts.recordMigrationResult(message));
-      return message.type === 'look' ? reviewFlags(core, context) : core;
+      return message.type === 'poll' ? reviewFlags(core, context) : core;
     },
   };
 }

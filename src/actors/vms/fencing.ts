@@ -31,7 +31,7 @@ export type FencingMessage =
    * refuses this message, the sender must call `asker` itself.
    */
   | { readonly type: 'prove'; readonly vm: string; readonly asker: FenceCompletion }
-  | { readonly type: 'look' | 'watchCommands' }
+  | { readonly type: 'poll' | 'watchCommands' }
   | { readonly type: 'commandLate'; readonly run: number }
   | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
   | Extract<QueueInput, { readonly type: 'tried' | 'slow' }>;
@@ -80,13 +80,13 @@ class FencingActor {
     switch (message.type) {
       case 'prove':
         return this.#stepFencer({ ...message, nowUs }, context);
-      case 'look':
+      case 'poll':
         schedulePoll(context);
-        this.#stepFencer({ type: 'look', nowUs }, context);
+        this.#stepFencer({ type: 'poll', nowUs }, context);
         return this.#stepQueue({ type: 'due', hosts: this.#fencer.hostsDueForFencing }, context);
       case 'watchCommands':
         if (this.#killersByRun.size > 0) scheduleCommandPoll(context);
-        return this.#stepFencer({ type: 'look', nowUs }, context);
+        return this.#stepFencer({ type: 'poll', nowUs }, context);
       case 'commandLate':
         return this.#kill(message.run, context);
       case 'commandEnded':
@@ -162,5 +162,5 @@ function scheduleCommandPoll(context: Context): void {
 }
 
 function schedulePoll(context: Context): void {
-  context.setTimer('look', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
+  context.setTimer('look', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
 }

@@ -32,7 +32,7 @@ export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> 
 
 export type ShutdownMessage =
   | ({ readonly type: 'prepare'; readonly done: Completion<ShutdownProgress> } & ShutdownOptions)
-  | { readonly type: 'look' | 'flush' | 'settled' }
+  | { readonly type: 'poll' | 'flush' | 'settled' }
   | { readonly type: 'planned'; readonly outcome: Outcome<Plan> };
 
 type Context = ActorContext<ShutdownMessage>;
@@ -89,7 +89,7 @@ class ShutdownActor {
   #poll(context: Context): ShutdownInput {
     const { view, adoption } = this.#dependencies;
     const nowUs = context.nowUs();
-    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
+    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     const managedVms = [...view.guests.values()].map(
       ({ name, state }): LocalVm => ({
         name,

@@ -25,7 +25,7 @@ const BACK_OFF_RESET_US = 60_000_000;
 
 export type CandidacyEvent =
   /** Time has passed, or the log has changed. */
-  | { readonly type: 'look' }
+  | { readonly type: 'check' }
   /** `sentUs` is a time before the change was first proposed. */
   | {
       readonly type: 'answered';
@@ -92,7 +92,7 @@ export class Candidacy {
     this.#ttlUs = options.ttlMs * 1000;
   }
 
-  /** When the next `look` is due, if nothing else happens. */
+  /** When the next `check` is due, if nothing else happens. */
   get wakeUs(): number | null {
     return this.#wakeAtUs;
   }

@@ -8,7 +8,7 @@ export type LinkLeaseInput =
    * `open` those whose link is up or being dialled by either end.
    */
   | {
-      readonly type: 'look';
+      readonly type: 'poll';
       readonly wanted: ReadonlySet<string>;
       readonly open: readonly string[];
     }
@@ -52,7 +52,7 @@ export class LinkLeases {
 
   step(input: LinkLeaseInput & { readonly nowUs: number }): readonly LinkLeaseEffect[] {
     const { nowUs } = input;
-    if (input.type === 'look') return this.#poll(input.wanted, new Set(input.open), nowUs);
+    if (input.type === 'poll') return this.#poll(input.wanted, new Set(input.open), nowUs);
     const { peer } = input;
     if (input.type !== 'linkDown') {
       Object.assign(this.#leaseOf(peer, nowUs), { lastWantedUs: nowUs, unreachableAtUs: null });

@@ -13,12 +13,12 @@ export interface InquiryDependencies {
 }
 
 export type InquiryInput =
-  | { readonly type: 'look'; readonly nowUs: number }
+  | { readonly type: 'poll'; readonly nowUs: number }
   | { readonly type: 'answered'; readonly survivor: Survivor };
 
 export type InquiryEffect =
   | { readonly type: 'ask'; readonly peer: string }
-  | { readonly type: 'lookAgain'; readonly atUs: number }
+  | { readonly type: 'schedulePoll'; readonly atUs: number }
   | { readonly type: 'finish'; readonly answers: readonly Survivor[] }
   | { readonly type: 'giveUp'; readonly silent: readonly string[] };
 
@@ -56,7 +56,7 @@ export class SurvivorInquiry {
     if (ageUs < (silent.length > 0 ? INQUIRY_DURATION_MAX_US : INQUIRY_DURATION_MIN_US)) {
       // Hosts that have answered are asked again, so that no answer is old at the end.
       const asks = reachable.map((peer) => ({ type: 'ask', peer }) as const);
-      return [...asks, { type: 'lookAgain', atUs: input.nowUs + ASK_INTERVAL_US }];
+      return [...asks, { type: 'schedulePoll', atUs: input.nowUs + ASK_INTERVAL_US }];
     }
     this.#phases.enter('ended');
     if (silent.length > 0) return [{ type: 'giveUp', silent }];

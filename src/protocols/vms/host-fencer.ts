@@ -11,10 +11,10 @@ import type { FenceProof, HostKnowledge } from './procedure.ts';
 
 /**
  * `prove` asks for proof that a VM's owner is powered off, and `asker` identifies the caller to
- * answer. `look` only updates the list of dead hosts.
+ * answer. `poll` only updates the list of dead hosts.
  */
 export type HostFencerInput<Asker> = { readonly nowUs: number } & (
-  | { readonly type: 'look' }
+  | { readonly type: 'poll' }
   | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
   | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
 );
@@ -116,7 +116,7 @@ export class HostFencer<Asker> {
   step(input: HostFencerInput<Asker>): Effects<Asker> {
     this.#nowUs = input.nowUs;
     const pollEffects = this.#poll();
-    if (input.type === 'look') return pollEffects;
+    if (input.type === 'poll') return pollEffects;
     if (input.type === 'prove') return [...pollEffects, ...this.#onFenceRequest(input)];
     return [...pollEffects, ...this.#onCommandEnded(input.run, input.outcome)];
   }

@@ -34,7 +34,7 @@ class Host {
     this.#name = host;
     this.#rate = rate;
     this.core = new Candidacy({ host, name: 'job', ttlMs });
-    this.step({ type: 'look' });
+    this.step({ type: 'check' });
   }
 
   get #nowUs(): number {
@@ -43,7 +43,7 @@ class Host {
 
   /** The core gets a step only for news, or at the time for which it has asked. */
   tick(): void {
-    if (this.#nowUs >= (this.core.wakeUs ?? Infinity)) this.step({ type: 'look' });
+    if (this.#nowUs >= (this.core.wakeUs ?? Infinity)) this.step({ type: 'check' });
     if (this.canReceive) this.#applyLease();
     if (this.#sent === null && this.#waiting !== null) {
       const sequence = this.proposed.push(this.#waiting);
@@ -87,7 +87,7 @@ class Host {
     const lease = this.#world.leases.get('job');
     if (lease !== this.#applied) {
       this.#applied = lease;
-      this.step({ type: 'look' });
+      this.step({ type: 'check' });
     }
     if (this.#sent?.isLogged !== true) return;
     const { change, sentUs, sequence } = this.#sent;

@@ -29,7 +29,7 @@ class FenceScene extends Scene {
   }
 
   poll(): string {
-    return shown(this.#fencer.step({ type: 'look', nowUs: this.nowUs }));
+    return shown(this.#fencer.step({ type: 'poll', nowUs: this.nowUs }));
   }
 
   prove(vm: string): string {

@@ -71,12 +71,12 @@ export class Candidate {
   start(): void {
     if (this.#isStarted) return;
     this.#isStarted = true;
-    this.#step({ type: 'look' });
+    this.#step({ type: 'check' });
   }
 
   logChanged(): void {
     const lease = this.#dependencies.applied.machine.leases.get(this.#options.name);
-    if (lease !== this.#lease) this.#step({ type: 'look' });
+    if (lease !== this.#lease) this.#step({ type: 'check' });
   }
 
   withdraw(): void {
@@ -107,14 +107,14 @@ export class Candidate {
   #setTimer(atUs: number | null): void {
     if (atUs === this.#wakeTimer?.atUs) return;
     this.#wakeTimer?.timer.cancel();
-    const checkLease = (): void => this.#step({ type: 'look' });
+    const checkLease = (): void => this.#step({ type: 'check' });
     this.#wakeTimer =
       atUs === null ? null : { atUs, timer: this.#dependencies.clock.setTimer(atUs, checkLease) };
   }
 
   #checkLeaseIfDue(): void {
     if (this.#wakeTimer !== null && this.#dependencies.clock.nowUs() >= this.#wakeTimer.atUs) {
-      this.#step({ type: 'look' });
+      this.#step({ type: 'check' });
     }
   }
 

@@ -20,7 +20,7 @@ export interface WatchDependencies extends Pick<DomainDependencies, 'ownership' 
 }
 
 type DomainWatchMessage =
-  | { readonly type: 'look' }
+  | { readonly type: 'poll' }
   | { readonly type: 'readAhead' }
   | { readonly type: 'guarded'; readonly outcome: Outcome<void> }
   | {
@@ -84,7 +84,7 @@ class DomainWatcher {
   }
 
   receive(message: DomainWatchMessage, context: Context): void {
-    if (message.type === 'look') return this.#poll(context);
+    if (message.type === 'poll') return this.#poll(context);
     if (message.type === 'readAhead') return this.#readAhead(context);
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
     this.#reconcilingVms.delete(message.vm);
@@ -169,6 +169,6 @@ class DomainWatcher {
 
 function schedulePoll(context: Context): void {
   context.setTimer('look', nextAlignedTickUs(context.nowUs(), DOMAIN_POLL_INTERVAL_US), {
-    type: 'look',
+    type: 'poll',
   });
 }
