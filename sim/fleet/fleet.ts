@@ -107,13 +107,13 @@ export class Fleet {
     const timers = new Map<MembershipTimer, SimEvent>();
     const step = (input: MembershipInput): void => {
       for (const effect of core.step(input)) {
-        if (effect.type === 'changed') this.watch.changed(host, effect, input.type === 'heard');
+        if (effect.type === 'changed') this.watch.changed(host, effect, input.type === 'received');
         else this.#perform(host, effect, timers, step);
       }
     };
     host.on<MembershipMessage>('membership', (message, from) => {
       this.watch.recordContact(host);
-      step({ type: 'heard', from, message, nowUs: host.clock.nowUs() });
+      step({ type: 'received', from, message, nowUs: host.clock.nowUs() });
     });
     const hostsAre = (rings: GossipRings): void => {
       this.records.step(host, { type: 'hosts', hosts: rings.hosts });

@@ -19,7 +19,7 @@ export function forge(world: World): void {
   const proof = sign(incarnationSigningInput(victim, FORGED));
   const statements = [{ member: victim, health: 'dead', incarnation: FORGED, proof } as const];
   const message: MembershipMessage = {
-    type: 'news',
+    type: 'gossip',
     incarnation: 0,
     proof: null,
     digest: 0,

@@ -31,7 +31,7 @@ export class FleetRecords {
     const core = new HostRecordGossip({ self, bootCount, notary, random });
     this.cores.set(self, core);
     host.on<RecordMessage>('records', (message, from) =>
-      this.step(host, { type: 'heard', from, message }),
+      this.step(host, { type: 'received', from, message }),
     );
     const body = this.#options.bodyOf(host);
     const round = (): void => {

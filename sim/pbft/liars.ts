@@ -25,12 +25,12 @@ export function signedMessage(
 ): StatementMessage {
   const statement = encodeStatement(DOMAIN, { member, body });
   const signed = { statement, signature: simulatedSignature(member, statement) };
-  return { type: 'said', signed, batch: null, proposalSignature: null, ...beside };
+  return { type: 'statement', signed, batch: null, proposalSignature: null, ...beside };
 }
 
 /** Decodes the statement in `message` if `member` is its author. Otherwise returns null. */
 export function ownStatement(member: MemberId, message: Message): Statement | null {
-  if (message.type !== 'said') return null;
+  if (message.type !== 'statement') return null;
   const statement = decodeStatement(DOMAIN, message.signed.statement);
   return statement?.member === member ? statement : null;
 }

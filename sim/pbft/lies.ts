@@ -208,7 +208,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
     tell: (random, self, _to, message) => {
       if (
         ownStatement(self, message) === null ||
-        message.type !== 'said' ||
+        message.type !== 'statement' ||
         !random.chance(1_000)
       ) {
         return sendUnchanged(message);

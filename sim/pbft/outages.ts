@@ -29,7 +29,7 @@ export class Outages {
     // Drop stable-checkpoint certificates too, because they would replace the dropped checkpoint
     // votes.
     if (message.type === 'stable') return this.#phase === 'checkpoint';
-    if (message.type !== 'said') return false;
+    if (message.type !== 'statement') return false;
     const body = decodeStatement(DOMAIN, message.signed.statement)?.body;
     if (body === undefined || body.type === 'request') return false;
     const { view } = 'vote' in body ? body.vote : body;

@@ -76,7 +76,7 @@ test('a stream opens once and succeeds at both ends, whichever messages are lost
     const carry = (from: Host, peer: string, to: Host): void => {
       from.step({ type: 'beat' });
       for (const message of from.outbox.splice(0)) {
-        if (losses.pop() !== true) to.step({ type: 'heard', peer, message });
+        if (losses.pop() !== true) to.step({ type: 'received', peer, message });
       }
     };
     a.step(OPEN);
@@ -98,7 +98,7 @@ test('no peer message makes an unfinished stream succeed, or triggers an asserti
   const property = fc.property(fc.array(messages), (received) => {
     const host = new Host('a', 'b');
     host.step({ ...OPEN, end: { ...WRITER, id: 1 } });
-    for (const message of received) host.step({ type: 'heard', peer: 'b', message });
+    for (const message of received) host.step({ type: 'received', peer: 'b', message });
     host.step({ type: 'stop' });
     assert.equal(host.results().length, 1 + host.count('read'));
     assert.ok(!host.results().includes('ok'));
@@ -128,7 +128,7 @@ test("a writer whose transfer the reader has closed waits for the reader's reaso
   host.step(OPEN);
   host.step({ type: 'broke', end: WRITER, error: new DwcpError('ERR_DWCP_PROTOCOL', 'reset') });
   const cause = failure('ERR_DWCP_HANDLER_FAILED', 'a bug');
-  host.step({ type: 'heard', peer: 'b', message: { id: 7, type: 'failed', failure: cause } });
+  host.step({ type: 'received', peer: 'b', message: { id: 7, type: 'failed', failure: cause } });
   assert.deepEqual(host.results(), [cause.code]);
 });
 
@@ -138,7 +138,7 @@ test('incoming streams are limited for each peer and for the host', () => {
   const accepted = peers.map((peer) => {
     const before = host.count('read');
     for (let id = 0; id < 20; id += 1) {
-      host.step({ type: 'heard', peer, message: { id, type: 'opening', name: 'x' } });
+      host.step({ type: 'received', peer, message: { id, type: 'opening', name: 'x' } });
     }
     return host.count('read') - before;
   });
@@ -195,6 +195,6 @@ test('a stream with a header is refused by a release that does not support heade
   const sent = dwcp.StreamMessage.decode(encodeStreamMessage(host.outbox[0] as StreamMessage));
   assert.notEqual(sent.opening?.name, OPEN.name);
   const cause = failure('ERR_DWCP_NO_HANDLER', 'b accepts no stream of this name');
-  host.step({ type: 'heard', peer: 'b', message: { id: 7, type: 'failed', failure: cause } });
+  host.step({ type: 'received', peer: 'b', message: { id: 7, type: 'failed', failure: cause } });
   assert.deepEqual(host.results(), ['ERR_DWCP_FEATURE']);
 });

@@ -35,7 +35,7 @@ export class CatchingUp implements Observer {
       this.#provenView = 0;
     }
     if (input.type === 'verified') this.#checking -= 1;
-    if (input.type === 'message' && input.message.type === 'said')
+    if (input.type === 'message' && input.message.type === 'statement')
       this.#onStatement(input.message.signed);
     return null;
   }

@@ -47,7 +47,7 @@ export class LiesConvicted implements Observer {
       return `has proof against ${[...this.#expectedConvictions].join('; ')}, and convicts nobody`;
     }
     if (input.type === 'verified') this.#checking -= 1;
-    if (input.type === 'message' && input.message.type === 'said')
+    if (input.type === 'message' && input.message.type === 'statement')
       this.#onStatement(input.message.signed);
     return null;
   }

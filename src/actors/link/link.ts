@@ -160,8 +160,8 @@ export class Link {
         return;
       case 'tick':
         return this.#tick(context);
-      case 'climb':
-        return this.#climb(context);
+      case 'tuneStreams':
+        return this.#tuneStreams(context);
       case 'flush':
         return this.#reportQueue.flush(context);
     }
@@ -256,7 +256,7 @@ export class Link {
     );
     session.established = { agreement, bulk, streams };
     streams.start(context);
-    this.#climbLater(context, STREAM_TUNING_INTERVAL_US);
+    this.#scheduleStreamTuning(context, STREAM_TUNING_INTERVAL_US);
     this.#scheduleStreamCheck(context.nowUs() + FIRST_STREAM_TIMEOUT_US, session, context);
     if (!agreement.features.includes(MODES_FEATURE)) return;
     const takePingUs = (): number | null => session.takePingUs();
@@ -400,19 +400,21 @@ export class Link {
       this.#fail(peerNotReadingError(this.#peer), context);
   }
 
-  #climb(context: LinkContext): void {
+  #tuneStreams(context: LinkContext): void {
     const session = this.#session;
     const streams = session?.established?.streams;
     if (session === null || streams === undefined) return;
     const laneRequests = streams.climb(context);
-    this.#climbLater(context, streams.isIdle ? TICK_US : STREAM_TUNING_INTERVAL_US);
+    this.#scheduleStreamTuning(context, streams.isIdle ? TICK_US : STREAM_TUNING_INTERVAL_US);
     for (const laneRequest of laneRequests) {
       this.#send(session, { from: 'link', to: 'link', linkLaneWish: laneRequest }, context);
     }
   }
 
-  #climbLater(context: LinkContext, periodUs: number): void {
-    context.setTimer('climb', nextAlignedTickUs(context.nowUs(), periodUs), { type: 'climb' });
+  #scheduleStreamTuning(context: LinkContext, periodUs: number): void {
+    context.setTimer('climb', nextAlignedTickUs(context.nowUs(), periodUs), {
+      type: 'tuneStreams',
+    });
   }
 
   // ---- ending a session -------------------------------------------------------------------------

@@ -28,7 +28,7 @@ export type LinkMessage =
   | { readonly type: 'streamGone'; readonly session: number; readonly gone: Terminated }
   | { readonly type: 'tick' }
   | { readonly type: 'pollStreams'; readonly session: number }
-  | { readonly type: 'climb' }
+  | { readonly type: 'tuneStreams' }
   | { readonly type: 'pollProbe' }
   | { readonly type: 'mode'; readonly what: 'sample' | 'late' | 'poll' }
   | { readonly type: 'flush' };

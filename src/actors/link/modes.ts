@@ -167,7 +167,7 @@ export class LinkModeController {
       if (isDialler || to === null) return true;
       this.#changeDecidedAtUs = nowUs;
       this.#detectionDelayMs = null;
-      this.#run({ type: 'told', nowUs, attempt, to, reason }, context);
+      this.#run({ type: 'requested', nowUs, attempt, to, reason }, context);
     } else if (linkModeAnswer) {
       const attempt = linkModeAnswer.attempt ?? 0;
       const error = linkModeAnswer.error || null;

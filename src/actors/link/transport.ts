@@ -25,8 +25,8 @@ export type TransportMessage =
   | { readonly type: 'streamEvent'; readonly number: number; readonly event: BulkStreamEvent }
   | { readonly type: 'joinTimeout'; readonly number: number }
   /** A new peer, or a peer with a new address. */
-  | { readonly type: 'meet'; readonly peer: PeerOptions }
-  | { readonly type: 'part'; readonly peer: string }
+  | { readonly type: 'addPeer'; readonly peer: PeerOptions }
+  | { readonly type: 'removePeer'; readonly peer: string }
   /**
    * Closes the link to a host that was removed from the cluster. The close is delayed, so that the
    * host can still be told of its removal.
@@ -137,14 +137,14 @@ class Transport {
         return;
       case 'channel':
         return this.#onChannel(message.channel, context);
-      case 'meet':
+      case 'addPeer':
         return this.#addPeer(message.peer, context);
-      case 'part':
+      case 'removePeer':
         return this.#removePeer(message.peer, context);
       case 'dismiss': {
         const { peer } = message;
         return context.setTimer(`part-${peer}`, context.nowUs() + DISMISSAL_CLOSE_DELAY_US, {
-          type: 'part',
+          type: 'removePeer',
           peer,
         });
       }

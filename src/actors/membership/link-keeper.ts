@@ -139,7 +139,7 @@ export class LinkKeeper {
     // non-voter that knows no leader, because the cluster may have grown without its knowledge.
     if (!peers.isLarge && !needs.isAdrift) return;
     if (type === 'close') peers.close(peer);
-    else if (type === 'knock') peers.requestDial(peer);
+    else if (type === 'requestDial') peers.requestDial(peer);
     else links.send(peer, { from: KEEP_LINK_PATH, to: KEEP_LINK_PATH });
   }
 }

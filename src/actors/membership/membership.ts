@@ -76,7 +76,7 @@ class MembershipActor {
         return { type: event.type, peer: event.peer };
       case 'envelope': {
         const message = decodeMembership(event.envelope.body ?? new Uint8Array());
-        return message === null ? null : { type: 'heard', from: event.peer, message };
+        return message === null ? null : { type: 'received', from: event.peer, message };
       }
     }
   }

@@ -115,7 +115,7 @@ export class PeerBook {
   close(id: string): void {
     if (!this.isOnDemand(id)) return;
     this.#undialledPeers.add(id);
-    this.#listeningTransport?.transport.tell({ type: 'part', peer: id });
+    this.#listeningTransport?.transport.tell({ type: 'removePeer', peer: id });
   }
 
   /**
@@ -211,7 +211,7 @@ export class PeerBook {
     const peer = this.#learnedPeers.get(id);
     if (peer)
       this.#listeningTransport?.transport.tell({
-        type: 'meet',
+        type: 'addPeer',
         peer: this.#options.linkOptionsFor(peer),
       });
   }

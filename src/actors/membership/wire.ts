@@ -35,7 +35,7 @@ function messageBodyToWire(
       return { ask: { sequence: message.sequence, member: message.member } };
     case 'asked':
       return { asked: { sequence: message.sequence } };
-    case 'news':
+    case 'gossip':
       return { news: {} };
     case 'table':
       return { table: { wantsAnswer: message.wantsAnswer } };
@@ -57,7 +57,7 @@ export function decodeMembership(body: Uint8Array): MembershipMessage | null {
     statements: validStatements,
   };
   const { ping, ack, ask, asked, news: message, table } = wire;
-  if (message) return { type: 'news', ...commonFields };
+  if (message) return { type: 'gossip', ...commonFields };
   if (table) return { type: 'table', wantsAnswer: table.wantsAnswer ?? false, ...commonFields };
   const sequence = (ping ?? ack ?? ask ?? asked)?.sequence ?? 0;
   if (!isSafeCounter(sequence)) return null;

@@ -16,7 +16,7 @@ export function encodeMessage(group: string, message: Message): Uint8Array {
 
 function toWire(message: Message): dwcp.IPbftMessage {
   switch (message.type) {
-    case 'said': {
+    case 'statement': {
       const { signed, batch, proposalSignature } = message;
       const signatureFields = proposalSignature === null ? {} : { proposalSignature };
       return { said: { signed, ...(batch === null ? {} : { batch }), ...signatureFields } };
@@ -85,7 +85,7 @@ function statementMessageFromWire(wire: dwcp.IPbftSaid): StatementMessage | null
   const { proposalSignature } = wire;
   if (signed === null) return null;
   return {
-    type: 'said',
+    type: 'statement',
     signed: { statement: copyOf(signed.statement), signature: copyOf(signed.signature) },
     batch: wire.batch ?? null,
     proposalSignature: proposalSignature?.length === 64 ? copyOf(proposalSignature) : null,

@@ -91,7 +91,7 @@ export class Relay {
       case 'envelope': {
         const relayMessage = decodeRelay(message.envelope.body ?? new Uint8Array());
         if (relayMessage === null) return;
-        return this.#step({ type: 'heard', peer: message.peer, message: relayMessage }, context);
+        return this.#step({ type: 'received', peer: message.peer, message: relayMessage }, context);
       }
       case 'taken':
         return this.#onAccepted(message, context);
@@ -167,7 +167,7 @@ export class Relay {
     const { send, sockets, settings } = this.#options;
     const { peer } = effect;
     switch (effect.type) {
-      case 'say':
+      case 'sendMessage':
         return send(peer, encodeRelay(effect.message));
       case 'timeCut':
         return context.setTimer(`cut ${peer}`, context.nowUs() + settings.maxCutMs * 1000, {

@@ -59,7 +59,7 @@ class HostRecordActor {
       if (effect.type === 'forged') this.#logForgery(effect.from, effect.host);
       else context.effect(() => this.#dependencies.send(effect.to, encodeRecords(effect.message)));
     }
-    if (input.type === 'heard') this.#checkRecordPlausible(input.from, context);
+    if (input.type === 'received') this.#checkRecordPlausible(input.from, context);
   }
 
   #checkRecordPlausible(peer: string, context: Context): void {
@@ -96,7 +96,7 @@ class HostRecordActor {
         return { type: 'peers', peers: [...this.#peers] };
       case 'envelope': {
         const message = decodeRecords(event.envelope.body ?? new Uint8Array());
-        return message === null ? null : { type: 'heard', from: event.peer, message };
+        return message === null ? null : { type: 'received', from: event.peer, message };
       }
     }
   }

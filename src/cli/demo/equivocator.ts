@@ -15,7 +15,7 @@ export function equivocator(group: string, self: MemberId, deceived: readonly st
   const digest = sha256Hex(NULL_BATCH);
   return (privateKey) => (peer, body) => {
     const message = decodeMessage(group, body);
-    if (message?.type !== 'said' || !deceived.includes(peer)) return [body];
+    if (message?.type !== 'statement' || !deceived.includes(peer)) return [body];
     const domain = decodeDomain(message.signed.statement);
     const decodedStatement =
       domain === null ? null : decodeStatement(domain, message.signed.statement);

@@ -33,7 +33,7 @@ export type ModeSwitchInput = { readonly nowUs: number } & (
   /** The result of an `apply` effect. `error` is null if the step succeeded. */
   | { readonly type: 'applied'; readonly step: ModeStep; readonly error: string | null }
   | {
-      readonly type: 'told';
+      readonly type: 'requested';
       readonly attempt: number;
       readonly to: LinkMode;
       readonly reason: string;
@@ -102,7 +102,7 @@ export class ModeSwitch {
         return this.#start({ from: this.#mode, ...input }, null);
       case 'applied':
         return this.#onStepApplied(input);
-      case 'told':
+      case 'requested':
         if (input.to !== this.#mode) {
           const change = { from: this.#mode, to: input.to, forced: false, reason: input.reason };
           return this.#start(change, input.attempt);

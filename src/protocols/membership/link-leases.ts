@@ -16,11 +16,11 @@ export type LinkLeaseInput =
   | { readonly type: 'linkUp' | 'linkDown' | 'kept'; readonly peer: string };
 
 /**
- * An action on the link to `peer`. `keep` asks the peer to keep the link open. `knock` asks the
+ * An action on the link to `peer`. `keep` asks the peer to keep the link open. `requestDial` asks the
  * peer to dial us, which is needed when the peer is the side that dials.
  */
 export interface LinkLeaseEffect {
-  readonly type: 'open' | 'close' | 'keep' | 'knock';
+  readonly type: 'open' | 'close' | 'keep' | 'requestDial';
   readonly peer: string;
 }
 
@@ -81,7 +81,7 @@ export class LinkLeases {
       lease.lastWantedUs = nowUs;
       if (nowUs < lease.renewAtUs) continue;
       lease.renewAtUs = nowUs + RENEW_INTERVAL_US;
-      effects.push({ type: lease.unreachableAtUs === null ? 'keep' : 'knock', peer });
+      effects.push({ type: lease.unreachableAtUs === null ? 'keep' : 'requestDial', peer });
     }
     for (const peer of openPeers) {
       if (nowUs - this.#leaseOf(peer, nowUs).lastWantedUs < IDLE_LINK_LINGER_US) continue;

@@ -127,7 +127,7 @@ export class Membership {
       case 'hosts':
         this.#setRings(input.rings);
         break;
-      case 'heard':
+      case 'received':
         if (this.#rings.hosts.has(input.from)) this.#onMessage(input.from, input.message);
         break;
       case 'linkUp':
@@ -370,7 +370,7 @@ export class Membership {
         this.#hasReceivedMemberTable = true;
         if (message.wantsAnswer) this.#sendTable(from, false);
         return;
-      case 'news':
+      case 'gossip':
         return;
     }
   }
@@ -490,7 +490,7 @@ export class Membership {
 
   #sendGossip(): void {
     for (const [neighbour, statements] of this.#gossipQueue.take()) {
-      this.#send(neighbour, { type: 'news' }, statements);
+      this.#send(neighbour, { type: 'gossip' }, statements);
     }
     this.#isGossipScheduled = !this.#gossipQueue.isEmpty;
     const atUs = this.#nowUs + GOSSIP_INTERVAL_US;

@@ -39,7 +39,7 @@ export type MembershipMessage = {
    * shows the requester that the helping host is reachable.
    */
   | { readonly type: 'asked'; readonly sequence: number }
-  | { readonly type: 'news' }
+  | { readonly type: 'gossip' }
   /** The sender's full member table, in one or more parts. */
   | { readonly type: 'table'; readonly wantsAnswer: boolean }
 );
@@ -56,7 +56,7 @@ export type MembershipInput = {
   readonly nowUs: number;
 } & ( // `hosts`: all hosts of the cluster, according to the log.
   | { readonly type: 'hosts'; readonly rings: GossipRings }
-  | { readonly type: 'heard'; readonly from: string; readonly message: MembershipMessage }
+  | { readonly type: 'received'; readonly from: string; readonly message: MembershipMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
   /** This host's certificate was renewed, so it must sign a new incarnation. */
   | { readonly type: 'renewed' }

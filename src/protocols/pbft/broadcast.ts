@@ -62,7 +62,7 @@ function broadcastReadyStatements(state: PbftState): void {
     if (signature === null || isObsolete(state, body)) continue;
     const { batch, proposalSignature } = attachments;
     const message: StatementMessage = {
-      type: 'said',
+      type: 'statement',
       signed: { statement, signature },
       batch,
       proposalSignature,

@@ -45,7 +45,7 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
   // rolled back. Catching up first would hide the records that a rollback had lost.
   if (state.isCheckingRollback) return;
   switch (message.type) {
-    case 'said':
+    case 'statement':
       return state.isListener ? undefined : receiveStatement(state, from, message);
     case 'status':
       return onViewStatus(state, from, message);

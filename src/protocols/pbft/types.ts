@@ -92,7 +92,7 @@ export type Message =
   | { readonly type: 'batch' | 'chunk'; readonly bytes: Uint8Array };
 
 export interface StatementMessage {
-  readonly type: 'said';
+  readonly type: 'statement';
   readonly signed: SignedStatement;
   /** The batch of a PRE-PREPARE. Omitted if the replicas should already have it. */
   readonly batch: Uint8Array | null;

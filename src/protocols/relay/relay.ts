@@ -42,7 +42,7 @@ export class RelayCore {
         return this.#onLinkUp(input.peer, input.peerRestarted);
       case 'linkDown':
         return this.#linkedPeers.delete(input.peer) ? [{ type: 'timeCut', peer: input.peer }] : [];
-      case 'heard':
+      case 'received':
         return this.#onMessage(input.peer, input.message);
       case 'accepted':
         return this.#onLocalAccept(input);
@@ -247,7 +247,7 @@ export class RelayCore {
 export const keyOf = ({ peer, connection }: ConnectionRef): string => `${peer}/${connection}`;
 const connectionNumberOf = ({ connection }: ConnectionRef): number => connection;
 const sendToPeer = (peer: string, message: RelayMessage): RelayEffect => ({
-  type: 'say',
+  type: 'sendMessage',
   peer,
   message,
 });

@@ -25,7 +25,7 @@ export type RelayMessage =
 export type RelayInput =
   | { readonly type: 'linkUp'; readonly peer: string; readonly peerRestarted: boolean }
   | { readonly type: 'linkDown'; readonly peer: string }
-  | { readonly type: 'heard'; readonly peer: string; readonly message: RelayMessage }
+  | { readonly type: 'received'; readonly peer: string; readonly message: RelayMessage }
   /** A local program connected to an address that is forwarded to `target` on `peer`. */
   | ({ readonly type: 'accepted' } & Route & ConnectionRef)
   /** The result of `dial`. A null `error` means success. */
@@ -43,7 +43,7 @@ export type RelayInput =
   | { readonly type: 'stopping' };
 
 export type RelayEffect =
-  | { readonly type: 'say'; readonly peer: string; readonly message: RelayMessage }
+  | { readonly type: 'sendMessage'; readonly peer: string; readonly message: RelayMessage }
   | { readonly type: 'timeCut'; readonly peer: string }
   | ({ readonly type: 'dial'; readonly target: string } & ConnectionRef)
   /** Start writing data from the peer to the local socket. */

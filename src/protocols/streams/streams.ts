@@ -76,7 +76,7 @@ export class StreamsCore {
           this.#awaitLink(stream, this.#options.graceMs);
         }
         return;
-      case 'heard':
+      case 'received':
         return this.#onMessage(input.peer, input.message);
       case 'open':
         return this.#open(new Stream(input.end, input), input.linkWaitMs);

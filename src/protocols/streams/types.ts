@@ -49,7 +49,7 @@ export type StreamsInput =
   /** `refusal` says why the peer cannot take streams, if it cannot. */
   | { readonly type: 'linkUp'; readonly peer: string; readonly refusal: DwcpError | null }
   | { readonly type: 'linkDown'; readonly peer: string }
-  | { readonly type: 'heard'; readonly peer: string; readonly message: StreamMessage }
+  | { readonly type: 'received'; readonly peer: string; readonly message: StreamMessage }
   /** The stream fails if the link has not been up within `linkWaitMs`. */
   | ({ readonly type: 'open'; readonly end: StreamEnd; readonly linkWaitMs: number } & OpenRequest)
   /** The writer has written its last byte. */

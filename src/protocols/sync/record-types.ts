@@ -37,7 +37,7 @@ export type RecordInput =
    * regular interval, and sooner if `isSignificantChange` says that it has changed significantly.
    */
   | { readonly type: 'round'; readonly body: Uint8Array; readonly isSignificantChange: boolean }
-  | { readonly type: 'heard'; readonly from: string; readonly message: RecordMessage };
+  | { readonly type: 'received'; readonly from: string; readonly message: RecordMessage };
 
 export type RecordEffect =
   /** The message may be lost. */

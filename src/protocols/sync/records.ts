@@ -102,7 +102,7 @@ export class HostRecordGossip {
         ];
       case 'announce':
         return this.#write(input.body);
-      case 'heard':
+      case 'received':
         return this.#hosts.has(input.from) ? this.#onMessage(input.from, input.message) : [];
     }
   }

@@ -48,7 +48,7 @@ test('a PBFT cluster that loses all proposals reports being stuck after four vie
       onStatus: ({ problem }) => problems.set(host.name, problem),
       send: (peer, body) => {
         const message = decodeMessage('g', body);
-        if (isBroken && message?.type === 'said' && message.batch !== null) return;
+        if (isBroken && message?.type === 'statement' && message.batch !== null) return;
         host.send(`${peer}/pbft-g`, { type: 'envelope', peer: host.name, envelope: { body } });
       },
     });

@@ -70,7 +70,7 @@ function begin(lead: Side, to: LinkMode = 'internet'): void {
 /** Delivers the leading side's message to the follower, and the reply back. */
 function deliver(lead: Side, follow: Side): void {
   const { attempt, to, reason } = lead.take('tell');
-  follow.run({ type: 'told', nowUs: 0, attempt, to, reason });
+  follow.run({ type: 'requested', nowUs: 0, attempt, to, reason });
   const answer = follow.take('answer');
   lead.run({ type: 'answered', nowUs: 0, attempt: answer.attempt, error: answer.error });
 }
@@ -126,7 +126,7 @@ test('a peer that does not reply in time is told to roll back, since it may have
   const [lead, follow] = [new Side(), new Side()];
   begin(lead);
   const first = lead.take('tell');
-  follow.run({ type: 'told', nowUs: 0, attempt: first.attempt, to: first.to, reason: '' });
+  follow.run({ type: 'requested', nowUs: 0, attempt: first.attempt, to: first.to, reason: '' });
   const lateAnswer = follow.take('answer');
   lead.run({ type: 'late', nowUs: TIMEOUT_US });
   lead.run({ type: 'answered', nowUs: 0, attempt: lateAnswer.attempt, error: null });
@@ -157,9 +157,9 @@ test('after a link is lost during a mode switch, the mode is sent again and both
   const again = lead.core.resendMode();
   assert.ok(again.type === 'tell' && again.to === 'internet');
   const { attempt, to, reason } = again;
-  follow.run({ type: 'told', nowUs: 0, attempt, to, reason });
+  follow.run({ type: 'requested', nowUs: 0, attempt, to, reason });
   assert.equal(follow.core.mode, 'internet');
   const told = follow.steps.length;
-  follow.run({ type: 'told', nowUs: 0, attempt, to, reason });
+  follow.run({ type: 'requested', nowUs: 0, attempt, to, reason });
   assert.equal(follow.steps.length, told, 'nothing is done twice');
 });

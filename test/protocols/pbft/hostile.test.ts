@@ -88,7 +88,7 @@ test("a late state transfer chunk does not roll a member's state back", () => {
   runTwo();
   assert.ok(group.run(500_000, () => late.some(({ type }) => type === 'chunk')));
   isBehind = false;
-  for (const message of late.filter(({ type }) => type === 'said')) tell(group, message);
+  for (const message of late.filter(({ type }) => type === 'statement')) tell(group, message);
   runTwo();
   assert.equal(group.core(4).pbft.status().stable, 4);
   for (const message of late.filter(({ type }) => type === 'chunk')) tell(group, message);

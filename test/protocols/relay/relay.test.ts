@@ -25,12 +25,12 @@ function relay(...inputs: readonly RelayInput[]): RelayCore {
 /** Summarises a step's effects. */
 function summarize(effects: readonly RelayEffect[]): readonly string[] {
   return effects.map((effect) =>
-    effect.type === 'say' ? `say ${effect.message.type}` : effect.type,
+    effect.type === 'sendMessage' ? `say ${effect.message.type}` : effect.type,
   );
 }
 
-const receivedInput = (message: (RelayInput & { type: 'heard' })['message']): RelayInput => ({
-  type: 'heard',
+const receivedInput = (message: (RelayInput & { type: 'received' })['message']): RelayInput => ({
+  type: 'received',
   peer: 'b',
   message,
 });
@@ -89,7 +89,11 @@ describe('a relay', () => {
 
   test('keeps a connection whose reply was lost, so that the peer does not connect twice', () => {
     const [sent] = relay(LINK, ACCEPTED, DOWN).step(LINK);
-    assert.deepEqual(sent, { type: 'say', peer: 'b', message: { type: 'held', connections: [7] } });
+    assert.deepEqual(sent, {
+      type: 'sendMessage',
+      peer: 'b',
+      message: { type: 'held', connections: [7] },
+    });
   });
 
   test('accepts a further connection during a link failure, so that the memory stream can follow a disk copy', () => {

@@ -36,7 +36,7 @@ class Row {
     for (const effect of this.cores.get(from)?.step({ ...input, nowUs }) ?? []) {
       assert.ok(effect.type === 'send');
       const message = decodeRecords(encodeRecords(effect.message)) ?? assert.fail();
-      this.step(effect.to, { type: 'heard', from, message });
+      this.step(effect.to, { type: 'received', from, message });
     }
   }
 

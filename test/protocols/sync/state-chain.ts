@@ -55,7 +55,7 @@ export class StateChain {
     const peers = [...this.#cores.keys()];
     this.#cores.set(name, new BulkStateDistributor(name, host.random('state')));
     host.on<Uint8Array>('state', (bytes, from) => {
-      this.#step(name, { type: 'heard', from, message: decodeState(bytes) ?? assert.fail() });
+      this.#step(name, { type: 'received', from, message: decodeState(bytes) ?? assert.fail() });
     });
     for (const peer of peers) {
       this.#step(name, { type: 'linkUp', peer });
@@ -102,16 +102,16 @@ export class StateChain {
         assert.equal(shelf.size, CHUNKS);
         this.arrivedUs[name] = nowUs;
         return answer({ ...effect, type: 'committed', outcome: succeeded(undefined) });
-      case 'land':
+      case 'receive':
         this.open.add(effect.transfer);
-        return answer({ ...effect, type: 'landing', event: { type: 'ready' } });
+        return answer({ ...effect, type: 'receiveEvent', event: { type: 'ready' } });
       case 'verify': {
         const { peer, chunk } = effect.transfer;
         const error = this.liars.has(peer) && new DwcpError('ERR_DWCP_CORRUPT', 'wrong');
         if (!error) shelf.add(chunk.hash);
         return answer({
           ...effect,
-          type: 'landing',
+          type: 'receiveEvent',
           event: error ? { type: 'failed', error } : { type: 'verified' },
         });
       }

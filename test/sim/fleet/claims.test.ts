@@ -84,10 +84,10 @@ test('two partitions that declared each other dead merge again, and stale messag
   fleet.world.network.cut(half, false, -1);
   assert.ok(fleet.secondsUntil(() => fleet.isSettled(), 120) < 60);
   const statements = sent.flatMap((message) => message.statements);
-  const message = { type: 'news', incarnation: 0, proof: null, digest: 0, statements } as const;
+  const message = { type: 'gossip', incarnation: 0, proof: null, digest: 0, statements } as const;
   const nowUs = fleet.world.hostAt(0).clock.nowUs();
   assert.deepEqual(
-    fleet.core('host-0')?.step({ type: 'heard', from: 'host-1', message, nowUs }),
+    fleet.core('host-0')?.step({ type: 'received', from: 'host-1', message, nowUs }),
     [],
   );
 });

@@ -32,7 +32,7 @@ function forgetful(
     }
 
     override step(input: MembershipInput): readonly MembershipEffect[] {
-      if (input.type !== 'heard') return super.step(input);
+      if (input.type !== 'received') return super.step(input);
       const { message } = input;
       const statements = message.statements.filter((each) => keeps(each, this.#self));
       return super.step({ ...input, message: { ...message, statements } });

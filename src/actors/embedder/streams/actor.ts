@@ -84,7 +84,7 @@ export class StreamsActor {
         return void this.#step(event, context);
       case 'envelope': {
         const message = decodeStreamMessage(event.envelope.body ?? new Uint8Array());
-        if (message !== null) this.#step({ type: 'heard', peer: event.peer, message }, context);
+        if (message !== null) this.#step({ type: 'received', peer: event.peer, message }, context);
         return;
       }
       case 'open':

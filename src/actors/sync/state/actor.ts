@@ -35,7 +35,7 @@ export type StateActorMessage =
   | PeerEvent
   | HostsChangedMessage
   | PublishRequest
-  | Exclude<StateInput, { type: 'publish' | 'heard' | 'linkUp' | 'linkDown' }>;
+  | Exclude<StateInput, { type: 'publish' | 'received' | 'linkUp' | 'linkDown' }>;
 
 /**
  * Which kind of data a bulk state transfer carries: the embedding application's (`state`) or Raft
@@ -81,7 +81,7 @@ export class StateActor {
       case 'envelope': {
         const message = decodeState(event.envelope.body ?? new Uint8Array());
         return message && this.#hosts.has(event.peer)
-          ? { type: 'heard', from: event.peer, message }
+          ? { type: 'received', from: event.peer, message }
           : null;
       }
       case 'linkUp':
@@ -124,7 +124,7 @@ export class StateActor {
           context.completion((outcome) => ({ type: 'committed', manifest, outcome })),
         );
       }
-      case 'land':
+      case 'receive':
       case 'serve':
         return this.#open(effect.type, effect.transfer, context);
       case 'verify':
@@ -147,7 +147,7 @@ export class StateActor {
     }
   }
 
-  #open(direction: 'land' | 'serve', transfer: ChunkTransfer, context: Context): void {
+  #open(direction: 'receive' | 'serve', transfer: ChunkTransfer, context: Context): void {
     const link = this.#links.get(transfer.peer);
     assert(link !== undefined, 'the core opens transfers only on links that are up');
     if (direction === 'serve') {
@@ -155,7 +155,7 @@ export class StateActor {
       this.#transfers.set(transfer, this.#shelf.serve(link, transfer, served));
     } else {
       const tell = context.listener<ChunkReceiveEvent>((event) => ({
-        type: 'landing',
+        type: 'receiveEvent',
         transfer,
         event,
       }));

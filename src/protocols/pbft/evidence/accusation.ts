@@ -36,7 +36,7 @@ export function convictIfProven(
   state.emit({ type: 'convicted', conviction });
   // Broadcast the proof, because the faulty replica may have shown the others only one half of it.
   for (const signed of proof) {
-    state.sendToOthers({ type: 'said', signed, batch: null, proposalSignature: null });
+    state.sendToOthers({ type: 'statement', signed, batch: null, proposalSignature: null });
   }
   if (state.isViewActive && accused === state.primary) {
     leaveView(state, state.view + 1, `its primary is proven faulty: ${offence}`);

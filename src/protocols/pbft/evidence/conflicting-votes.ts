@@ -40,5 +40,5 @@ export function broadcastConflictingVotes(
 }
 
 function broadcastSigned(state: PbftState, signed: SignedStatement): void {
-  state.sendToOthers({ type: 'said', signed, batch: null, proposalSignature: null });
+  state.sendToOthers({ type: 'statement', signed, batch: null, proposalSignature: null });
 }

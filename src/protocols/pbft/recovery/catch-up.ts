@@ -45,7 +45,7 @@ function forwardPendingRequests(state: PbftState): void {
   if (!state.isViewActive || state.isPrimary) return;
   for (const [member, { signed, sinceUs }] of state.pendingRequests) {
     if (member === state.self || state.nowUs - sinceUs < state.timing.statusIntervalUs) continue;
-    send(state, state.primary, { type: 'said', signed, batch: null, proposalSignature: null });
+    send(state, state.primary, { type: 'statement', signed, batch: null, proposalSignature: null });
   }
 }
 
@@ -125,7 +125,7 @@ function sendViewIfBehind(state: PbftState, to: MemberId, { view, active }: View
   const isBehind = view < state.view || (view === state.view && !active);
   if (!isBehind) return;
   const signed = state.isViewActive ? state.newView : state.viewChanges.get(state.self)?.signed;
-  if (signed) send(state, to, { type: 'said', signed, batch: null, proposalSignature: null });
+  if (signed) send(state, to, { type: 'statement', signed, batch: null, proposalSignature: null });
 }
 
 function resendSlot(state: PbftState, to: MemberId, slot: Slot): void {
@@ -155,7 +155,7 @@ function sendVote(
   const member = type === 'prePrepare' ? state.primary : state.self;
   const statement = encodeVoteStatement(state.validationParameters.domain, member, type, vote);
   const signed = { statement, signature };
-  send(state, to, { type: 'said', signed, batch, proposalSignature: null });
+  send(state, to, { type: 'statement', signed, batch, proposalSignature: null });
 }
 
 function send(state: PbftState, to: MemberId, message: Message): void {

@@ -61,7 +61,7 @@ export class BulkStateDistributor {
       }
       case 'withdraw':
         return void this.#outgoingChains.delete(input.name);
-      case 'heard':
+      case 'received':
         return this.#onMessage(input.from, input.message);
       case 'linkUp':
         this.#context.linkedPeers.add(input.peer);
@@ -77,7 +77,7 @@ export class BulkStateDistributor {
         return this.#fetchOf(input.manifest)?.onBegun(input.outcome);
       case 'committed':
         return this.#fetchOf(input.manifest)?.onCommitted(input.outcome);
-      case 'landing':
+      case 'receiveEvent':
         return this.#fetches
           .get(keyOf(input.transfer.state))
           ?.onReceiveEvent(input.transfer, input.event);

@@ -128,7 +128,7 @@ export class StateDownload {
         transferId: randomId(),
       };
       this.#receivingTransfers.set(transfer, 'opening');
-      effects.push({ type: 'land', transfer });
+      effects.push({ type: 'receive', transfer });
     }
   }
 

@@ -59,7 +59,7 @@ export type StateInput =
   | { readonly type: 'publish'; readonly manifest: StateManifest; readonly to: readonly string[] }
   /** Stops offering and serving a state. No `published` effect follows. */
   | { readonly type: 'withdraw'; readonly name: string }
-  | { readonly type: 'heard'; readonly from: string; readonly message: StateMessage }
+  | { readonly type: 'received'; readonly from: string; readonly message: StateMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
   | { readonly type: 'beat' }
   | {
@@ -73,7 +73,7 @@ export type StateInput =
       readonly outcome: Outcome<void>;
     }
   | {
-      readonly type: 'landing';
+      readonly type: 'receiveEvent';
       readonly transfer: ChunkTransfer;
       readonly event: ChunkReceiveEvent;
     }
@@ -89,10 +89,10 @@ export type StateEffect =
   | { readonly type: 'setTimer'; readonly atUs: number }
   | { readonly type: 'begin' | 'commit' | 'arrived'; readonly manifest: StateManifest }
   /**
-   * Operations on one chunk transfer: `land` receives it, `verify` checks its hash, and `serve`
-   * sends it. Each `land` or `serve` is followed by exactly one `close`.
+   * Operations on one chunk transfer: `receive` receives it, `verify` checks its hash, and `serve`
+   * sends it. Each `receive` or `serve` is followed by exactly one `close`.
    */
-  | { readonly type: 'land' | 'verify' | 'serve' | 'close'; readonly transfer: ChunkTransfer }
+  | { readonly type: 'receive' | 'verify' | 'serve' | 'close'; readonly transfer: ChunkTransfer }
   | { readonly type: 'refused'; readonly peer: string; readonly error: DwcpError }
   | { readonly type: 'progress'; readonly name: string; readonly progress: StateProgress }
   | {
