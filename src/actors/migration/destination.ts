@@ -112,7 +112,7 @@ export class DestinationSession {
   receive(message: DestinationMessage, context: Context): void {
     if (this.#isFinished) return;
     switch (message.type) {
-      case 'news':
+      case 'linkEvent':
         return this.#onLinkEvent(message.event, context);
       case 'incoming':
         return this.#onPrepared(message.outcome, context);

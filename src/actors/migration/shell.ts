@@ -28,7 +28,7 @@ import { addWarnings, decodeMessage, encodeMessage } from './wire.ts';
  * holds far more than can be in flight.
  */
 export type SessionCommand =
-  | { readonly type: 'news'; readonly event: SessionLinkEvent }
+  | { readonly type: 'linkEvent'; readonly event: SessionLinkEvent }
   | {
       readonly type: 'cancel';
       readonly reason?: DwcpError | undefined;
@@ -164,7 +164,7 @@ export class MigrationEffectRunner<M> {
         );
         return context.effect(() => this.#dependencies.ownership.propose(command, timeoutMs, done));
       }
-      case 'insist':
+      case 'proposeUntilApplied':
         return context.effect(() => this.#dependencies.proposeUntilApplied(effect.command));
       case 'setTimer':
         return context.setTimer(

@@ -128,7 +128,7 @@ export class SourceSession {
           this.#step({ type: 'clock', wallMs: this.#options.wallMs() }, context);
         this.#publish(context);
         return context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, message);
-      case 'news':
+      case 'linkEvent':
         return this.#onLinkEvent(message.event, context);
       case 'checked':
         return this.#onPreflightDone(message.outcome, context);

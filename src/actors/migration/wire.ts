@@ -98,7 +98,7 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
       return { started: { migrationId } };
     case 'reattach':
       return { reattach: { migrationId } };
-    case 'regain':
+    case 'reattachAfterRestart':
       return { regain: { migrationId } };
     case 'heldRequest': {
       const { firstPage, pageCount, key } = message;
@@ -205,7 +205,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   if (envelope.starting) return { type: 'starting' };
   if (envelope.started) return { type: 'started' };
   if (envelope.reattach) return { type: 'reattach' };
-  if (envelope.regain) return { type: 'regain' };
+  if (envelope.regain) return { type: 'reattachAfterRestart' };
   if (envelope.heldRequest) return decodeHeldRequest(envelope.heldRequest);
   if (envelope.heldPages) return decodeHeldPages(envelope.heldPages);
   if (envelope.loaded) return { type: 'loaded' };

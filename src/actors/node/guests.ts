@@ -56,7 +56,7 @@ export class GuestTable {
     switch (message.type) {
       case 'guestExited':
         return this.#onExited(message.guest, context);
-      case 'noted':
+      case 'guestRecorded':
         return this.#onRecorded(message, context);
       case 'released':
         return this.#onReleased(message, context);
@@ -100,7 +100,7 @@ export class GuestTable {
       return context.effect(() => done(failed(error)));
     }
     const onRecorded = context.completion<void>((outcome) => ({
-      type: 'noted',
+      type: 'guestRecorded',
       guest,
       outcome,
       done,

@@ -117,7 +117,7 @@ export type GuestState = 'running' | 'paused' | 'fenced';
 
 /** The result of writing the on-disk record of a VM that this node is starting to manage. */
 export interface GuestRecorded {
-  readonly type: 'noted';
+  readonly type: 'guestRecorded';
   readonly guest: Guest;
   readonly outcome: Outcome<void>;
   readonly done: Completion<string>;
@@ -173,13 +173,13 @@ export type GuestMessage =
  * the log before acting.
  */
 export interface OwnershipChanged {
-  readonly type: 'ownershipNews';
+  readonly type: 'ownershipChanged';
   readonly vm: string;
   readonly now: VmOwnership | null;
 }
 
 export interface RetriedCommandAnswer {
-  readonly type: 'insisted';
+  readonly type: 'retriedCommandAnswered';
   readonly key: string;
   readonly outcome: Outcome<OwnershipAnswer>;
 }
@@ -212,8 +212,8 @@ export type OwnershipLogMessage =
    * Asks the node to propose a command to the replicated log until it is applied, even if the
    * migration session that sent it has ended.
    */
-  | { readonly type: 'insist'; readonly command: OwnershipCommand }
-  | { readonly type: 'insistAgain' }
+  | { readonly type: 'proposeUntilApplied'; readonly command: OwnershipCommand }
+  | { readonly type: 'retryProposals' }
   /** This host was removed from the cluster, or absent from its recovery. It may run only `allowedVms`. */
   | { readonly type: 'removed'; readonly allowedVms?: readonly string[]; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };

@@ -135,13 +135,13 @@ export class NodeState {
         return;
       case 'envelope':
         return this.#inbox.route(message.peer, message.envelope, context);
-      case 'ownershipNews':
+      case 'ownershipChanged':
         return this.#ownership.onOwnershipChange(message, context);
-      case 'insist':
+      case 'proposeUntilApplied':
         return this.#ownership.proposeUntilApplied(message.command, context);
-      case 'insisted':
+      case 'retriedCommandAnswered':
         return this.#ownership.onCommandAnswer(message, context);
-      case 'insistAgain':
+      case 'retryProposals':
         return this.#ownership.retryPendingCommands(context);
       case 'confirmed': {
         this.#ownership.onConfirmation(message, context);
@@ -214,7 +214,7 @@ export class NodeState {
         this.#guests.receive(message, context);
         this.#claims.guestExited(message.guest.reference.name);
         return this.#heldMigrations.guestExited(message.guest.reference.name);
-      case 'noted':
+      case 'guestRecorded':
       case 'released':
       case 'recordRemoved':
       case 'observed':

@@ -75,7 +75,7 @@ export class NodeOwnership {
     );
     const { ownership } = options;
     const listener = context.listener<Omit<OwnershipChanged, 'type'>>((change) => {
-      return { type: 'ownershipNews', ...change };
+      return { type: 'ownershipChanged', ...change };
     });
     context.effect(() => {
       ownership.onChange((vm, now) => void listener({ vm, now }));
@@ -148,7 +148,7 @@ export class NodeOwnership {
       outcome.ok && !outcome.value.ok && outcome.value.code === 'migrationPrepared';
     if (!outcome.ok || awaitsMigrationAbort) {
       return context.setTimer('insist', context.nowUs() + PROPOSAL_RETRY_DELAY_US, {
-        type: 'insistAgain',
+        type: 'retryProposals',
       });
     }
     const command = this.#pendingCommands.get(key);
@@ -182,7 +182,7 @@ export class NodeOwnership {
    */
   onMigrationFailed(name: string, context: NodeContext): void {
     const now = this.#options.ownership.get(name);
-    this.onOwnershipChange({ type: 'ownershipNews', vm: name, now }, context);
+    this.onOwnershipChange({ type: 'ownershipChanged', vm: name, now }, context);
   }
 
   /** Asks the log who owns the guest. The guest is left untouched until the answer is applied. */
@@ -330,7 +330,7 @@ export class NodeOwnership {
   #propose(key: string, command: OwnershipCommand, context: NodeContext): void {
     this.#inflightCommandKeys.add(key);
     const done = context.completion<OwnershipAnswer>((outcome) => ({
-      type: 'insisted',
+      type: 'retriedCommandAnswered',
       key,
       outcome,
     }));

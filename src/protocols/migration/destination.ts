@@ -205,7 +205,7 @@ function onSourceMessage(state: DestinationState, message: MigrationMessage): vo
       return beginLoadingVm(state);
     case 'reattach':
       return onReattachRequest(state);
-    case 'regain':
+    case 'reattachAfterRestart':
       return reattachAfterRestart(state);
     case 'heldRequest':
       return hashReceivedPages(state, message);

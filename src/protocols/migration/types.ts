@@ -138,7 +138,7 @@ export type MigrationMessage =
    * Sent after an agent restart. Asks the destination to continue the migration with the pages that
    * it already has.
    */
-  | { readonly type: 'regain' }
+  | { readonly type: 'reattachAfterRestart' }
   /** Asks for hashes of received pages. At most {@link HASH_REQUESTS_IN_FLIGHT_MAX} are unanswered. */
   | {
       readonly type: 'heldRequest';
@@ -298,7 +298,7 @@ export type CommonEffect =
    * Proposes the command to the replicated log until it is applied, even after this migration ends.
    * No result is reported back.
    */
-  | { readonly type: 'insist'; readonly command: OwnershipCommand }
+  | { readonly type: 'proposeUntilApplied'; readonly command: OwnershipCommand }
   | { readonly type: 'setTimer'; readonly id: string; readonly atUs: number }
   | { readonly type: 'cancelTimer'; readonly id: string }
   /** A decision with its reason, for the log and the progress line. */

@@ -111,7 +111,7 @@ describe('two nodes', () => {
     for (let at = 0; at < 256; at += 1) {
       const migration = { vm: 'vm', epoch: 1, migrationId: `old${at}`, host: 'a' } as const;
       a.actor.tell({
-        type: 'insist',
+        type: 'proposeUntilApplied',
         command: { type: 'abort', ...migration, reason: 'given up' },
       });
     }

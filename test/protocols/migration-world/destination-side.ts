@@ -90,7 +90,7 @@ export class DestinationSide {
     const { log, records } = this.#world;
     const answer = (message: MigrationMessage): void => this.#world.send('destination', message);
     const unknown = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', 'no such migration here');
-    if (['fenced', 'digestBlock', 'reattach', 'regain'].includes(type)) {
+    if (['fenced', 'digestBlock', 'reattach', 'reattachAfterRestart'].includes(type)) {
       return answer({ type: 'migrationFailed', error: unknown });
     }
     if (type !== 'resumedQuery') return;

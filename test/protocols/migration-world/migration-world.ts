@@ -301,7 +301,7 @@ export class MigrationWorld {
           step({ type: 'proposed', token, outcome }),
         );
       }
-      case 'insist':
+      case 'proposeUntilApplied':
         return this.insist(host, effect.command);
       case 'setTimer':
         this.agenda.setTimer(`${host} ${effect.id}`, effect.atUs, () =>

@@ -161,7 +161,7 @@ export class SessionTable {
   /** Passes a link event to every session with that peer. */
   tellPeers(peer: string, event: SessionLinkEvent): void {
     for (const session of this.#sessions.values()) {
-      if (session.peer === peer) session.ref.tell({ type: 'news', event });
+      if (session.peer === peer) session.ref.tell({ type: 'linkEvent', event });
     }
   }
 
@@ -174,7 +174,7 @@ export class SessionTable {
 
   tell(migrationId: string, envelope: dwcp.IEnvelope): void {
     const event: SessionLinkEvent = { type: 'envelope', envelope };
-    this.#sessions.get(migrationId)?.ref.tell({ type: 'news', event });
+    this.#sessions.get(migrationId)?.ref.tell({ type: 'linkEvent', event });
   }
 
   spawnSource(spec: SourceSpec, context: NodeContext, done: MigrationSession['done'] = null): void {
@@ -339,7 +339,7 @@ export class SessionTable {
       volumes,
       storage,
       ownership,
-      proposeUntilApplied: (command) => void self.tell({ type: 'insist', command }),
+      proposeUntilApplied: (command) => void self.tell({ type: 'proposeUntilApplied', command }),
       log: (what, reason) => log({ vm, migrationId, what }, reason),
     };
   }

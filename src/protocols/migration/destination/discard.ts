@@ -71,7 +71,10 @@ function proposeAbortOfHeldMigration(
   const { guestName: vm, epoch, migrationId } = parameters;
   const migrationFields = { vm, epoch: epoch - 1, migrationId, host: state.options.self };
   const reason = 'its destination discarded the held copy';
-  state.emit({ type: 'insist', command: { type: 'abort', ...migrationFields, reason } });
+  state.emit({
+    type: 'proposeUntilApplied',
+    command: { type: 'abort', ...migrationFields, reason },
+  });
 }
 
 /**

@@ -75,7 +75,7 @@ export class DestinationState {
   /** The pages received so far are kept if the transfer is interrupted, so that it can continue. */
   keepsPagesOnInterruption = false;
   /**
-   * The page transfer was lost. Nothing more arrives until the source asks to continue (`regain`)
+   * The page transfer was lost. Nothing more arrives until the source asks to continue (`reattachAfterRestart`)
    * or to start over (`prepareRequest`).
    */
   needsReattach = false;

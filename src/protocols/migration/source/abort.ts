@@ -47,7 +47,8 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
   state.pendingAbort = error;
   state.failure = withVmLocationHint(error, state.options.terms.guestName);
   for (const id of ['propose', 'prepare', 'loaded', 'verify', 'grace']) state.cancelTimer(id);
-  if (state.isPrepareProposed) state.emit({ type: 'insist', command: abortCommand(state, error) });
+  if (state.isPrepareProposed)
+    state.emit({ type: 'proposeUntilApplied', command: abortCommand(state, error) });
   if (shouldNotifyPeer && state.phase !== 'idle' && state.phase !== 'proposing') {
     state.send({ type: 'abort', errorCode: error.code, reason: error.message });
   }

@@ -114,7 +114,9 @@ function askToReattach(state: SourceState): void {
   state.uncomparedHashBlocks = [];
   const { terms: parameters } = state.options;
   state.send(
-    isReattachable(parameters) ? { type: 'regain' } : { type: 'prepareRequest', terms: parameters },
+    isReattachable(parameters)
+      ? { type: 'reattachAfterRestart' }
+      : { type: 'prepareRequest', terms: parameters },
   );
   state.setTimer('prepare', prepareTimeoutUs(parameters));
 }
