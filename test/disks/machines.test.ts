@@ -117,7 +117,7 @@ describe("the destination's disk state machine", () => {
     const machine = new IncomingDisks();
     const done = (task: IncomingTask, outcome: Outcome<unknown> = OK) =>
       named(machine.step({ type: 'done', task, outcome }));
-    for (const type of ['start', 'cue'] as const) machine.step({ type });
+    for (const type of ['start', 'sourceReady'] as const) machine.step({ type });
     assert.deepEqual(named(machine.step({ type: 'suspend' })), ['suspendMemory', 'closeImages']);
     assert.deepEqual([done('suspendMemory'), done('survey', FULL)], [[], []]);
     assert.deepEqual(done('closeImages'), ['suspended ok']);
@@ -169,7 +169,7 @@ describe("the source's disk state machine", () => {
     assert.deepEqual([status('active'), status('pre-switchover')], [['setTimer'], ['lastPass']]);
     assert.deepEqual(
       [answer('work'), answer('work'), answer('work')],
-      [['migrate-continue'], ['land'], ['report ok']],
+      [['migrate-continue'], ['awaitWritten'], ['report ok']],
     );
     assert.deepEqual([ask('fence'), answer('work')], [['checkAllSent'], ['fence']]);
     return machine;
@@ -208,7 +208,7 @@ describe("the source's disk state machine", () => {
       [FULL, 'fenced ERR_DWCP_STORAGE'],
     ] as const) {
       const { answer } = freezing();
-      assert.deepEqual(answer('memory'), ['noteDeparture']);
+      assert.deepEqual(answer('memory'), ['recordDeparture']);
       assert.equal(answer('work', recordOutcome).at(-1), last);
     }
   });

@@ -263,7 +263,7 @@ export class DomainOutgoing implements OutgoingMigration {
         return this.#options.onFailure(effect.error);
       case 'readState':
         return job.connection.state(domain.id, answer(effect.tag));
-      case 'noteRunning':
+      case 'recordRunning':
         return answer(effect.tag)(attempt(() => recordWasRunning(domain, effect.wasRunning)));
       case 'perform': {
         const parameters = { migrate_uri: socket.uri };

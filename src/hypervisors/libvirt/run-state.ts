@@ -62,7 +62,7 @@ export function completeArrival(
   const flags = MIGRATE_FLAGS.live | (staysPaused ? MIGRATE_FLAGS.paused : 0);
   return runOperationMachine(domain, new DomainArrival(name, record.isFinishing), {
     ...queryOperations(domain),
-    noteFinishing: synchronousOperation(domain, () => {
+    recordFinishing: synchronousOperation(domain, () => {
       const lossError =
         domain.exitError() ?? (domain.job?.connectionLossError ? jobLostError(name) : null);
       if (lossError !== null) throw lossError;
@@ -124,10 +124,10 @@ export function jobLostError(vm: string): DwcpError {
   });
 }
 
-function queryOperations(domain: Domain): Record<'lookForJob' | 'readState' | 'wait', Operation> {
+function queryOperations(domain: Domain): Record<'checkJob' | 'readState' | 'wait', Operation> {
   const { id } = domain;
   return {
-    lookForJob: (done) => domain.ask<boolean>((libvirt, next) => libvirt.hasJob(id, next), done),
+    checkJob: (done) => domain.ask<boolean>((libvirt, next) => libvirt.hasJob(id, next), done),
     readState: (done) => domain.run(readState(domain), done),
     wait: (done) => domain.wait(done),
   };

@@ -10,11 +10,11 @@ import type { Machine } from '../vmm/machine.ts';
 import type { OperationEffect, OperationInput } from './operations.ts';
 
 export type ArrivalOperation =
-  /** Notes that Finish may be sent. Fails if QEMU or its job is gone. */
-  | 'noteFinishing'
+  /** Records that Finish may be sent. Fails if QEMU or its job is gone. */
+  | 'recordFinishing'
   | 'finish'
   /** Completes with whether the domain still has a job. */
-  | 'lookForJob'
+  | 'checkJob'
   | 'readState'
   /** Fails if QEMU is gone, or the agent stops. */
   | 'wait'
@@ -25,12 +25,12 @@ type Input = OperationInput<ArrivalOperation>;
 type Effect = OperationEffect<ArrivalOperation>;
 
 const TRANSITIONS: Transitions<ArrivalOperation | 'start'> = {
-  start: ['noteFinishing', 'lookForJob'],
-  noteFinishing: ['finish'],
-  finish: ['settle', 'lookForJob'],
-  lookForJob: ['readState', 'wait', 'finish'],
+  start: ['recordFinishing', 'checkJob'],
+  recordFinishing: ['finish'],
+  finish: ['settle', 'checkJob'],
+  checkJob: ['readState', 'wait', 'finish'],
   readState: ['settle', 'wait'],
-  wait: ['lookForJob'],
+  wait: ['checkJob'],
   settle: [],
 };
 
@@ -58,17 +58,17 @@ export class DomainArrival implements Machine<Input, Effect> {
   }
 
   #begin(): Effect {
-    return this.#startOperation(this.#mayHaveSentFinish ? 'lookForJob' : 'noteFinishing');
+    return this.#startOperation(this.#mayHaveSentFinish ? 'checkJob' : 'recordFinishing');
   }
 
   #onOperationDone(operation: ArrivalOperation, outcome: Outcome<unknown>): Effect {
     switch (operation) {
-      case 'noteFinishing':
+      case 'recordFinishing':
         return outcome.ok ? this.#finish() : { type: 'done', outcome: failed(outcome.error) };
       case 'finish':
         if (!outcome.ok) this.#finishError = outcome.error;
-        return this.#startOperation(outcome.ok ? 'settle' : 'lookForJob');
-      case 'lookForJob':
+        return this.#startOperation(outcome.ok ? 'settle' : 'checkJob');
+      case 'checkJob':
         if (!outcome.ok) return this.#startOperation('wait');
         return outcome.value === true
           ? this.#onJobStillActive()
@@ -79,7 +79,7 @@ export class DomainArrival implements Machine<Input, Effect> {
       }
       case 'wait':
         return outcome.ok
-          ? this.#startOperation('lookForJob')
+          ? this.#startOperation('checkJob')
           : this.#failWithUnknownOutcome(outcome.error);
       case 'settle':
         // The VM has arrived even if it is not defined yet. That is tried again later.

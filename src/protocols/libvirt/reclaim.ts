@@ -15,7 +15,7 @@ export type RollbackOperation =
   /** Closes the job's connection and ends its keeper, which makes libvirtd end the job. */
   | 'endJob'
   /** Completes with whether the domain still has a job. */
-  | 'lookForJob'
+  | 'checkJob'
   /** Fails if QEMU is gone, or the agent stops. */
   | 'wait'
   | 'readState'
@@ -30,9 +30,9 @@ const TRANSITIONS: Transitions<RollbackOperation | 'start'> = {
   start: ['thaw'],
   thaw: ['abortJob'],
   abortJob: ['endJob'],
-  endJob: ['lookForJob'],
-  lookForJob: ['wait', 'readState'],
-  wait: ['lookForJob'],
+  endJob: ['checkJob'],
+  checkJob: ['wait', 'readState'],
+  wait: ['checkJob'],
   readState: ['resume', 'restoreSettings', 'wait'],
   resume: ['restoreSettings', 'wait'],
   restoreSettings: ['forget', 'wait'],
@@ -74,8 +74,8 @@ export class MigrationRollback implements Machine<Input, Effect> {
         return this.#startOperation('abortJob');
       case 'endJob':
       case 'wait':
-        return this.#startOperation('lookForJob');
-      case 'lookForJob':
+        return this.#startOperation('checkJob');
+      case 'checkJob':
         return this.#startOperation(outcome.value === true ? 'wait' : 'readState');
       case 'readState': {
         const shouldResume =

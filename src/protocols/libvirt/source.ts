@@ -33,7 +33,7 @@ const PROGRESS_POLL_INTERVAL_MS = 50;
 type Phase =
   | 'ready'
   | 'checking'
-  | 'noting'
+  | 'recordingRunning'
   | 'limiting'
   | 'performing'
   | 'performed'
@@ -46,8 +46,8 @@ type Phase =
 const TERMINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
   ready: ['checking', ...TERMINAL_PHASES],
-  checking: ['noting', ...TERMINAL_PHASES],
-  noting: ['limiting', ...TERMINAL_PHASES],
+  checking: ['recordingRunning', ...TERMINAL_PHASES],
+  recordingRunning: ['limiting', ...TERMINAL_PHASES],
   limiting: ['performing', ...TERMINAL_PHASES],
   performing: ['performed', ...TERMINAL_PHASES],
   performed: ['freezing', ...TERMINAL_PHASES],
@@ -75,7 +75,7 @@ export type DomainSourceEffect =
   | RoundsEffect
   /** Calls on the job's connection. */
   | { readonly type: 'readState' | 'perform'; readonly tag: Tag }
-  | { readonly type: 'noteRunning'; readonly tag: Tag; readonly wasRunning: boolean }
+  | { readonly type: 'recordRunning'; readonly tag: Tag; readonly wasRunning: boolean }
   /** QEMU may be frozen from now on. */
   | { readonly type: 'performed' };
 
@@ -195,9 +195,13 @@ export class DomainSource {
       case 'checking': {
         const wasRunning = (answer as DomainState).state === 'running';
         this.#wasRunning = wasRunning;
-        return this.#enter('noting', { type: 'noteRunning', tag: 'noting', wasRunning });
+        return this.#enter('recordingRunning', {
+          type: 'recordRunning',
+          tag: 'recordingRunning',
+          wasRunning,
+        });
       }
-      case 'noting': {
+      case 'recordingRunning': {
         // A low limit keeps QEMU copying until dwcp, which knows the link, decides to switch over.
         const limitMs =
           this.#pendingRequest === 'round' ? STREAM_DOWNTIME_LIMIT_MS : this.#maxDowntimeMs;

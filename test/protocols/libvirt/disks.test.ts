@@ -102,7 +102,7 @@ describe("a domain's disks", () => {
     ]);
     assert.deepEqual(
       [answer('memory'), answer('work'), answer('work')],
-      [['lastPass'], ['land'], ['report']],
+      [['lastPass'], ['awaitWritten'], ['report']],
     );
   });
 });

@@ -46,8 +46,8 @@ function performing(request: 'round' | 'stopAndCopy') {
   const answer = (tag: DomainSourceTag, value?: unknown) =>
     next({ type: 'answer', tag, outcome: outcomeOf(value) });
   assert.deepEqual(next({ type: request }), ['readState']);
-  assert.deepEqual(answer('checking', RUNNING), ['noteRunning']);
-  assert.deepEqual(answer('noting'), ['execute']);
+  assert.deepEqual(answer('checking', RUNNING), ['recordRunning']);
+  assert.deepEqual(answer('recordingRunning'), ['execute']);
   assert.deepEqual(answer('limiting'), ['perform']);
   return { next, answer };
 }
@@ -89,8 +89,8 @@ test('a round ends when the next pass has begun and the link is drained', () => 
 
 test('an abort thaws the QEMU process, and waits for libvirtd and its job before resuming the domain', () => {
   assert.equal(
-    story(new MigrationRollback(true), { lookForJob: [DOWN, true, false], readState: [PAUSED] }),
-    'thaw abortJob endJob lookForJob wait lookForJob wait lookForJob readState resume restoreSettings forget ok',
+    story(new MigrationRollback(true), { checkJob: [DOWN, true, false], readState: [PAUSED] }),
+    'thaw abortJob endJob checkJob wait checkJob wait checkJob readState resume restoreSettings forget ok',
   );
 });
 
@@ -103,14 +103,14 @@ test("an abort does not undo an operator's pause", () => {
 test("the destination reports that the VM never ran only if libvirt's Finish was never sent", () => {
   const arrive = (answers: Record<string, unknown[]>) =>
     story(new DomainArrival('web', false), answers);
-  assert.equal(arrive({ noteFinishing: [GONE] }), 'noteFinishing ERR_DWCP_GUEST_FAILED');
-  assert.match(arrive({ finish: [DOWN], lookForJob: [DOWN], wait: [GONE] }), /OUTCOME_UNKNOWN$/);
+  assert.equal(arrive({ recordFinishing: [GONE] }), 'recordFinishing ERR_DWCP_GUEST_FAILED');
+  assert.match(arrive({ finish: [DOWN], checkJob: [DOWN], wait: [GONE] }), /OUTCOME_UNKNOWN$/);
   assert.match(arrive({ finish: [DOWN], readState: [RUNNING] }), /readState settle ok$/);
 });
 
 test("a restarted agent repeats libvirt's Finish only if the migration job still exists", () => {
   const arrive = (jobPolls: boolean[]) =>
-    story(new DomainArrival('web', true), { lookForJob: jobPolls, readState: [RUNNING] });
+    story(new DomainArrival('web', true), { checkJob: jobPolls, readState: [RUNNING] });
   assert.doesNotMatch(arrive([true, true, false]), /finish/);
   assert.match(arrive(Array(200).fill(true)), /finish settle ok$/);
 });

@@ -337,7 +337,7 @@ export class QemuGuest implements Guest {
     } catch (error) {
       // The migration failed to start, but the VM's run directory may still record it as migrating.
       // The next poll of the VM's state corrects that record.
-      this.#runner.send({ type: 'noted', isDone: false });
+      this.#runner.send({ type: 'settleAttempted', isDone: false });
       this.settings.end();
       yield* this.settings.restore();
       throw error;
@@ -360,7 +360,7 @@ export class QemuGuest implements Guest {
       this.process.recordPauseCause('own');
       recordMore();
     });
-    this.#runner.send({ type: 'noted', isDone: recorded.ok });
+    this.#runner.send({ type: 'settleAttempted', isDone: recorded.ok });
     this.#countChange();
     if (!recorded.ok) throw recorded.error;
   }
@@ -374,7 +374,7 @@ export class QemuGuest implements Guest {
         return void attempt(() => this.recordImagesHere());
       case 'restoreSettings':
         return this.#restoreSoon();
-      case 'lookForExit':
+      case 'checkExit':
         return void this.process.exitError();
       case 'reportExit':
         this.#exit = effect;

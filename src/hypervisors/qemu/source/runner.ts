@@ -48,7 +48,7 @@ export interface SourceDependencies {
 type CloseInput = { readonly type: 'close' };
 
 const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>([
-  ...(['done', 'fail', 'note', 'checkUnchanged'] as const),
+  ...(['done', 'fail', 'recordPauseCause', 'checkUnchanged'] as const),
 ]);
 
 export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> {
@@ -119,7 +119,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
         return this.#pendingRequests.take(effect.request)?.(effect.outcome);
       case 'fail':
         return options.onFailure(effect.error);
-      case 'note':
+      case 'recordPauseCause':
         return this.answer(effect.tag)(attempt(() => vm.process.recordPauseCause(effect.cause)));
       case 'checkUnchanged':
         return vm.inspector.checkUnchanged(options.launch, this.answer(effect.tag));

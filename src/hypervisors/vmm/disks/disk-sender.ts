@@ -82,7 +82,7 @@ export class DiskSender {
         return this.reader.awaitBlockHashes(answer);
       case 'read':
         return this.reader.read(effect.exportName, effect.wanted, answer);
-      case 'awaitLanded':
+      case 'awaitWritten':
         return this.reader.awaitWritten(answer);
       case 'finish':
         return this.#onTaskDone(effect.outcome);

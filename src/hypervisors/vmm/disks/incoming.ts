@@ -135,7 +135,9 @@ export class IncomingWithDisks implements IncomingGuest {
       this.#readySignal = host.awaitReadySignal(
         diskLaneOf(options, disks.length),
         (readySignal) => {
-          return readySignal.ok ? this.#runner.send({ type: 'cue' }) : onFailure(readySignal.error);
+          return readySignal.ok
+            ? this.#runner.send({ type: 'sourceReady' })
+            : onFailure(readySignal.error);
         },
       );
     }

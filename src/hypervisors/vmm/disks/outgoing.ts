@@ -168,9 +168,9 @@ export class OutgoingWithDisks implements OutgoingMigration {
         return memory[effect.request](answer);
       case 'disks':
         return forAllDisks(senders, (sender, done) => sender.run(effect.task, done), answer);
-      case 'sendCue':
+      case 'sendReadySignal':
         return this.#sendReadySignal(answer);
-      case 'noteDeparture':
+      case 'recordDeparture':
         this.#outdatedRecordsWrite = writeRecords(
           host,
           () => markImagesOutdated(disks, migration, host.files),

@@ -54,7 +54,7 @@ type Phase =
    * pre-copy.
    */
   | 'checking'
-  | 'notingCause'
+  | 'recordingCause'
   | 'leavingRamOut'
   /** QEMU's migration has been started, and has not reached `pre-switchover` yet. */
   | 'pausing'
@@ -71,8 +71,8 @@ type Phase =
 const FINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
   copying: ['checking', 'closed'],
-  checking: ['notingCause', 'leavingRamOut', ...FINAL_PHASES],
-  notingCause: ['leavingRamOut', ...FINAL_PHASES],
+  checking: ['recordingCause', 'leavingRamOut', ...FINAL_PHASES],
+  recordingCause: ['leavingRamOut', ...FINAL_PHASES],
   leavingRamOut: ['pausing', ...FINAL_PHASES],
   pausing: ['checkingNesting', 'lastRound', ...FINAL_PHASES],
   checkingNesting: ['lastRound', ...FINAL_PHASES],
@@ -209,11 +209,11 @@ export class DirectSource {
         if (refusal !== null) return this.#fail(refusal);
         if (isPausedByMigration(runStateOf(answer))) return this.#afterConcurrentCheck();
         this.#isPausedByOperator = !isLive(runStateOf(answer));
-        this.#phases.enter('notingCause');
+        this.#phases.enter('recordingCause');
         return [
           {
-            type: 'note',
-            tag: 'notingCause',
+            type: 'recordPauseCause',
+            tag: 'recordingCause',
             cause: pauseCauseWhileMigrating(this.#isPausedByOperator),
           },
         ];
@@ -254,7 +254,7 @@ export class DirectSource {
     this.#awaitsConcurrentCheck = check === null;
     if (check === null) return [];
     if (!check.ok) return this.#fail(check.error);
-    if (this.#phases.is('checking', 'notingCause')) {
+    if (this.#phases.is('checking', 'recordingCause')) {
       return [
         SET_HANG_POLL_TIMER,
         ...this.#sendCommand(

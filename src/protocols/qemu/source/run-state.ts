@@ -59,7 +59,7 @@ export type RunStateInput =
    * Reports an attempt to record in the run directory that no migration controls the VM. `isDone`
    * is true if it succeeded.
    */
-  | { readonly type: 'noted'; readonly isDone: boolean }
+  | { readonly type: 'settleAttempted'; readonly isDone: boolean }
   /**
    * The agent has polled the VM's state: whether it runs, and who is recorded as having paused it.
    */
@@ -70,12 +70,13 @@ export type RunStateEffect =
   /** Completes every pending request to resume the VM (`reclaim`). */
   | { readonly type: 'reclaimed'; readonly outcome: Outcome<void> }
   /**
-   * Records on disk that no migration controls the VM. The result comes back as the input `noted`.
+   * Records on disk that no migration controls the VM. The result comes back as the input
+   * `settleAttempted`.
    */
   | { readonly type: 'settle' }
   | { readonly type: 'restoreSettings' }
   /** Checks whether the process has exited, which no event reports while we are disconnected. */
-  | { readonly type: 'lookForExit' }
+  | { readonly type: 'checkExit' }
   /** The error is null when dwcp killed the process. */
   | { readonly type: 'reportExit'; readonly error: DwcpError | null };
 
@@ -116,7 +117,7 @@ export class RunStateTracker {
         return this.#phases.is('waiting') ? this.#sendCommand('querying', 'query-migrate') : [];
       case 'beginOutgoing':
         return this.#enterIdlePhase('outgoing');
-      case 'noted':
+      case 'settleAttempted':
         return this.#enterIdlePhase(input.isDone ? 'settled' : 'unsettled');
       case 'polled':
         if (input.runs && this.#phases.is('unsettled')) return [{ type: 'settle' }];
@@ -194,7 +195,7 @@ export class RunStateTracker {
    */
   #retry(): Effects {
     this.#pollsSinceCancel = 0;
-    return [...this.#wait(RESUME_RETRY_MS), { type: 'lookForExit' }];
+    return [...this.#wait(RESUME_RETRY_MS), { type: 'checkExit' }];
   }
 
   #sendCommand(step: RunStateTag, command: string): Effects {

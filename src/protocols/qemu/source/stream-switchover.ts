@@ -33,14 +33,14 @@ export type SwitchoverPhase =
   | 'copying'
   /** Asking QEMU whether it has already paused the VM by itself. */
   | 'checking'
-  | 'notingPause'
+  | 'recordingPause'
   | 'pausing'
   /**
    * Asking QEMU whether our `stop` command paused the VM, or the guest shut down at the same
    * moment.
    */
   | 'attributing'
-  | 'notingOwn'
+  | 'recordingOwnPause'
   | 'liftingLimit'
   | 'confirming'
   /** The VM is paused, and QEMU is sending the remaining pages and the device state. */
@@ -55,11 +55,11 @@ export type SwitchoverPhase =
 const PHASES_AFTER_PAUSE = ['liftingLimit', 'reconfirming'] as const;
 const TRANSITIONS: Transitions<SwitchoverPhase> = {
   copying: ['checking', ...PHASES_AFTER_PAUSE],
-  checking: ['notingPause', 'notingOwn', 'liftingLimit', 'failed'],
-  notingPause: ['pausing', 'failed'],
+  checking: ['recordingPause', 'recordingOwnPause', 'liftingLimit', 'failed'],
+  recordingPause: ['pausing', 'failed'],
   pausing: ['attributing', 'failed'],
-  attributing: ['notingOwn', ...PHASES_AFTER_PAUSE, 'failed'],
-  notingOwn: [...PHASES_AFTER_PAUSE, 'failed'],
+  attributing: ['recordingOwnPause', ...PHASES_AFTER_PAUSE, 'failed'],
+  recordingOwnPause: [...PHASES_AFTER_PAUSE, 'failed'],
   liftingLimit: ['confirming', 'failed'],
   confirming: ['paused', 'failed'],
   paused: ['reconfirming'],
@@ -112,7 +112,9 @@ export class StreamSwitchover {
     const error = refusalOfRunState(this.#vm, status);
     if (error !== null) return [{ type: 'fail', error }];
     this.#isPausedByOperator = !isLive(status);
-    return [{ type: 'note', tag, cause: pauseCauseWhileMigrating(this.#isPausedByOperator) }];
+    return [
+      { type: 'recordPauseCause', tag, cause: pauseCauseWhileMigrating(this.#isPausedByOperator) },
+    ];
   }
 
   /**
@@ -165,16 +167,16 @@ export class StreamSwitchover {
         if (!isLive(status)) return this.#leavePaused(status);
         // Record the cause before pausing, so that if the agent dies now, the next agent resumes
         // the VM.
-        this.#phases.enter('notingPause');
-        return [{ type: 'note', tag: 'notingPause', cause: 'stopped' }];
-      case 'notingPause':
+        this.#phases.enter('recordingPause');
+        return [{ type: 'recordPauseCause', tag: 'recordingPause', cause: 'stopped' }];
+      case 'recordingPause':
         return this.#sendCommand('pausing', 'stop');
       case 'pausing':
         return this.#sendCommand('attributing', 'query-status');
       case 'attributing':
         if (isPausedByMigration(status)) return this.#afterQemuPaused();
         return isPausedByUs(status, 'stopped') ? this.#afterPause() : this.#leavePaused(status);
-      case 'notingOwn':
+      case 'recordingOwnPause':
         return this.#afterPause();
       case 'liftingLimit':
         return this.#sendCommand('confirming', 'query-status');
@@ -197,8 +199,8 @@ export class StreamSwitchover {
   #leavePaused(status: string): Effects {
     const refusal = refusalOfRunState(this.#vm, status);
     if (refusal !== null) return this.#fail(refusal);
-    this.#phases.enter('notingOwn');
-    return this.recordRunState(status, 'notingOwn');
+    this.#phases.enter('recordingOwnPause');
+    return this.recordRunState(status, 'recordingOwnPause');
   }
 
   /**

@@ -21,7 +21,7 @@ export type CopyTask =
   | 'pass'
   /** Reads the last dirty blocks of a paused VM, and checks that the disk can still be copied. */
   | 'lastPass'
-  | 'land'
+  | 'awaitWritten'
   /** Brings `unreadBytes` up to date. */
   | 'measure'
   /** Fails if the disk was written after the last pass, because the migration would lose that write. */
@@ -40,23 +40,29 @@ type Phase =
   | 'awaitingDeletion'
   | 'removingBitmap'
   | 'checking'
-  | 'landing'
+  | 'awaitingWritten'
   | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = {
-  idle: ['exporting', 'awaitingSurvey', 'addingBitmap', 'measuring', 'landing', 'ended'],
+  idle: ['exporting', 'awaitingSurvey', 'addingBitmap', 'measuring', 'awaitingWritten', 'ended'],
   awaitingSurvey: ['addingBitmap', 'ended'],
   addingBitmap: ['mergingHomeBitmap', 'exporting', 'ended'],
   mergingHomeBitmap: ['measuring', 'ended'],
-  measuring: ['rotatingBitmaps', 'checking', 'landing', 'idle', 'ended'],
+  measuring: ['rotatingBitmaps', 'checking', 'awaitingWritten', 'idle', 'ended'],
   rotatingBitmaps: ['exporting', 'ended'],
   exporting: ['reading', 'ended'],
   reading: ['deletingExport', 'ended'],
   deletingExport: ['awaitingDeletion', 'ended'],
-  awaitingDeletion: ['awaitingDeletion', 'awaitingSurvey', 'removingBitmap', 'landing', 'ended'],
-  removingBitmap: ['checking', 'landing', 'ended'],
+  awaitingDeletion: [
+    'awaitingDeletion',
+    'awaitingSurvey',
+    'removingBitmap',
+    'awaitingWritten',
+    'ended',
+  ],
+  removingBitmap: ['checking', 'awaitingWritten', 'ended'],
   checking: ['idle', 'ended'],
-  landing: ['idle', 'ended'],
+  awaitingWritten: ['idle', 'ended'],
   ended: [],
 };
 
@@ -73,7 +79,7 @@ export type CopyInput =
  * input with the tag `copy`.
  */
 export type CopyEffect =
-  | { readonly type: 'awaitSurvey' | 'awaitLanded' }
+  | { readonly type: 'awaitSurvey' | 'awaitWritten' }
   | { readonly type: 'read'; readonly exportName: string; readonly wanted: WantedBlocks }
   | { readonly type: 'finish'; readonly outcome: Outcome<void> };
 
@@ -124,7 +130,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
       return [{ type: 'finish', outcome: failed(migrationEndedError()) }];
     assert(this.#phases.is('idle'), 'a disk has one task at a time');
     this.#task = task;
-    if (task === 'land') return this.#awaitWritten();
+    if (task === 'awaitWritten') return this.#awaitWritten();
     if (task !== 'firstPass') return this.#measure();
     const { offer, canSendPageReferences } = this.#options;
     if (!offer.isSurveyed) return this.#addBitmap();
@@ -287,8 +293,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   }
 
   #awaitWritten(): Effects {
-    this.#phases.enter('landing');
-    return [{ type: 'awaitLanded' }];
+    this.#phases.enter('awaitingWritten');
+    return [{ type: 'awaitWritten' }];
   }
 
   #withNode(answer: unknown, use: (node: BlockNode) => Effects): Effects {

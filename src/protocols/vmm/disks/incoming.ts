@@ -66,7 +66,16 @@ export type IncomingTask =
   | 'discardMemory';
 
 export type IncomingInput =
-  | { readonly type: 'start' | 'cue' | 'load' | 'suspend' | 'discard' | 'detach' | 'flushDue' }
+  | {
+      readonly type:
+        | 'start'
+        | 'sourceReady'
+        | 'load'
+        | 'suspend'
+        | 'discard'
+        | 'detach'
+        | 'flushDue';
+    }
   | { readonly type: 'arrive'; readonly takeover: Takeover }
   | { readonly type: 'transferFailed'; readonly error: DwcpError }
   | { readonly type: 'done'; readonly task: IncomingTask; readonly outcome: Outcome<unknown> };
@@ -111,7 +120,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     switch (input.type) {
       case 'start':
         return this.#enter('receiving', [SCHEDULE_FLUSH]);
-      case 'cue':
+      case 'sourceReady':
         return this.#phases.is('receiving') ? this.#run('survey') : [];
       case 'flushDue':
         return this.#phases.is('receiving') ? [SCHEDULE_FLUSH, ...this.#run('flush')] : [];

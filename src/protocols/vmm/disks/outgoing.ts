@@ -14,7 +14,7 @@ import { type CopyTask, migrationEndedError } from './copy.ts';
 
 type Phase =
   | 'opened'
-  | 'cueing'
+  | 'signallingReady'
   | 'copyingWhole'
   | 'round'
   | 'measuring'
@@ -24,11 +24,11 @@ type Phase =
   | 'lastPass'
   | 'awaitingMemory'
   | 'continuing'
-  | 'landing'
+  | 'awaitingWritten'
   | 'copied'
   | 'checkingAllSent'
   | 'freezing'
-  | 'notingDeparture'
+  | 'recordingDeparture'
   | 'departed'
   | 'ended'
   | 'revoking'
@@ -42,22 +42,22 @@ type Phase =
  */
 const FAILURE_PHASES = ['ended', 'revoking'] as const;
 const TRANSITIONS: Transitions<Phase> = {
-  opened: ['cueing', 'copyingWhole', ...FAILURE_PHASES],
-  cueing: ['copyingWhole', ...FAILURE_PHASES],
+  opened: ['signallingReady', 'copyingWhole', ...FAILURE_PHASES],
+  signallingReady: ['copyingWhole', ...FAILURE_PHASES],
   copyingWhole: ['round', ...FAILURE_PHASES],
   round: ['measuring', ...FAILURE_PHASES],
   measuring: ['betweenRounds', ...FAILURE_PHASES],
   betweenRounds: ['round', 'pausing', ...FAILURE_PHASES],
   pausing: ['awaitingSwitchover', 'lastPass', ...FAILURE_PHASES],
   awaitingSwitchover: ['lastPass', ...FAILURE_PHASES],
-  lastPass: ['awaitingMemory', 'continuing', 'landing', ...FAILURE_PHASES],
+  lastPass: ['awaitingMemory', 'continuing', 'awaitingWritten', ...FAILURE_PHASES],
   awaitingMemory: ['continuing', ...FAILURE_PHASES],
-  continuing: ['landing', ...FAILURE_PHASES],
-  landing: ['copied', ...FAILURE_PHASES],
+  continuing: ['awaitingWritten', ...FAILURE_PHASES],
+  awaitingWritten: ['copied', ...FAILURE_PHASES],
   copied: ['checkingAllSent', ...FAILURE_PHASES],
   checkingAllSent: ['freezing', ...FAILURE_PHASES],
-  freezing: ['notingDeparture', ...FAILURE_PHASES],
-  notingDeparture: ['departed', ...FAILURE_PHASES],
+  freezing: ['recordingDeparture', ...FAILURE_PHASES],
+  recordingDeparture: ['departed', ...FAILURE_PHASES],
   departed: [...FAILURE_PHASES],
   ended: ['revoking'],
   revoking: ['resuming'],
@@ -77,7 +77,7 @@ export type OutgoingEffect =
   /** Runs `task` on every disk. It is answered when all disks are done, or as soon as one fails. */
   | { readonly type: 'disks'; readonly tag: OutgoingTag; readonly task: CopyTask }
   | {
-      readonly type: 'sendCue' | 'noteDeparture' | 'revokeDeparture' | 'cleanUp';
+      readonly type: 'sendReadySignal' | 'recordDeparture' | 'revokeDeparture' | 'cleanUp';
       readonly tag: OutgoingTag;
     }
   | { readonly type: 'startDeduplication' | 'stopDeduplication' | 'closeTransfers' }
@@ -126,7 +126,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         this.#pendingAnswer = 'report';
         if (this.isFirstPassAcknowledged) return this.#round();
         if (!this.#destinationHashesImage) return this.#startDiskTask('copyingWhole', 'firstPass');
-        return this.#enter('cueing', { type: 'sendCue', tag: 'work' });
+        return this.#enter('signallingReady', { type: 'sendReadySignal', tag: 'work' });
       case 'stopAndCopy':
         this.#pendingAnswer = 'report';
         this.#memoryReport = null;
@@ -154,7 +154,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   /** Continues after a request of the current phase has succeeded. */
   #advance(tag: OutgoingTag, answer: unknown): Effects {
     switch (this.#phases.current) {
-      case 'cueing':
+      case 'signallingReady':
         return this.#startDiskTask('copyingWhole', 'firstPass');
       case 'copyingWhole':
         this.isFirstPassAcknowledged = true;
@@ -178,13 +178,13 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         this.#memoryReport = answer as RoundReport;
         return this.#phases.is('awaitingMemory') ? this.#continue() : [];
       case 'continuing':
-        return this.#startDiskTask('landing', 'land');
-      case 'landing':
+        return this.#startDiskTask('awaitingWritten', 'awaitWritten');
+      case 'awaitingWritten':
         return this.#report('copied');
       case 'checkingAllSent':
         return this.#enter('freezing', memoryRequest('fence'));
       case 'freezing':
-        return this.#enter('notingDeparture', { type: 'noteDeparture', tag: 'work' });
+        return this.#enter('recordingDeparture', { type: 'recordDeparture', tag: 'work' });
       default:
         this.#pendingAnswer = null;
         return this.#enter('departed', { type: 'fenced', outcome: succeeded(undefined) });
@@ -210,7 +210,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
 
   /** Lets QEMU send the device state. Devices read memory while they load, so the pages go first. */
   #continue(): Effects {
-    if (!this.#controlsSwitchover) return this.#startDiskTask('landing', 'land');
+    if (!this.#controlsSwitchover) return this.#startDiskTask('awaitingWritten', 'awaitWritten');
     if (this.#memoryReport === null) return this.#enter('awaitingMemory');
     const args = { state: 'pre-switchover' };
     return this.#enter('continuing', execute<OutgoingTag>('work', 'migrate-continue', args));

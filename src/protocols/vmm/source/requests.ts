@@ -31,7 +31,7 @@ export type SourceEffect<Tag> =
    * Records in the VM's run directory who paused the VM, so that a restarted agent knows whether to
    * resume it. Answered like a QMP command.
    */
-  | { readonly type: 'note'; readonly tag: Tag; readonly cause: PauseCause }
+  | { readonly type: 'recordPauseCause'; readonly tag: Tag; readonly cause: PauseCause }
   /**
    * Fails if the VM's configuration has changed since it was sent to the destination, which started
    * its QEMU from it.

@@ -21,7 +21,10 @@ export function runState(status: string): object {
 }
 
 export class Bench<Tag, Input> {
-  /** The effects that await an answer, oldest first: a command's name, `note CAUSE`, or the effect's type. */
+  /**
+   * The effects that await an answer, oldest first: a command's name, `recordPauseCause CAUSE`,
+   * or the effect's type.
+   */
   readonly #pending: { readonly name: string; readonly tag: Tag }[] = [];
   readonly #timers = new Set<Tag>();
   readonly #machine: Machine<Input | ProcessInput<Tag>, Effect<Tag>>;

@@ -21,7 +21,7 @@ function pausing(hasDisks = false, status = 'running'): DirectSourceBench {
     }),
   );
   bench.send({ type: 'stopAndCopy' }).status(status);
-  bench.answer(status === 'running' ? 'note moving' : 'note own');
+  bench.answer(status === 'running' ? 'recordPauseCause moving' : 'recordPauseCause own');
   return bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');
 }
 
@@ -97,7 +97,11 @@ test('a throttle is renewed until QEMU has paused the VM', () => {
     threads: [7],
     percent: 25,
   });
-  bench.answer('throttle').send({ type: 'stopAndCopy' }).status('running').answer('note moving');
+  bench
+    .answer('throttle')
+    .send({ type: 'stopAndCopy' })
+    .status('running')
+    .answer('recordPauseCause moving');
   bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');
   assert.deepEqual([bench.results, isLifted(bench)], [['throttle ok'], false]);
   bench.event('MIGRATION', { status: 'pre-switchover' }).tick();

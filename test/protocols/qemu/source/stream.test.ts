@@ -29,7 +29,7 @@ function finishPause(bench: Stream, status: string): Stream {
 }
 
 function pause(bench: Stream): Stream {
-  return bench.status('running').answer('note stopped').answer('stop').status('paused');
+  return bench.status('running').answer('recordPauseCause stopped').answer('stop').status('paused');
 }
 
 function paused(): Stream {
@@ -50,14 +50,17 @@ test('the switchover records the pause cause, pauses, confirms, compares and fre
 
 test('a VM is not paused if the pause cause cannot be recorded, or after an abort', () => {
   const full = new DwcpError('ERR_DWCP_GUEST_FAILED', 'ENOSPC');
-  const bench = opened().send(STOP_AND_COPY).status('running').answer('note stopped', full);
+  const bench = opened()
+    .send(STOP_AND_COPY)
+    .status('running')
+    .answer('recordPauseCause stopped', full);
   assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ERR_DWCP_GUEST_FAILED']]);
   const aborted = opened().send(STOP_AND_COPY).send({ type: 'close' }).status('running');
   assert.deepEqual(aborted.tick().pending, []);
 });
 
 test('a VM that its operator paused a moment ago arrives paused', () => {
-  const bench = opened().send(STOP_AND_COPY).status('paused').answer('note own');
+  const bench = opened().send(STOP_AND_COPY).status('paused').answer('recordPauseCause own');
   const outcome = finishPause(bench, 'paused').effects.at(-1)?.outcome;
   assert.ok(outcome?.ok);
   assert.equal(Reflect.get(Object(outcome.value), 'staysPaused'), true);
@@ -75,9 +78,12 @@ test('if a QEMU that waits for a pause begins the switchover, the pause is treat
     assert.ok(outcome?.ok);
     return Reflect.get(Object(outcome.value), 'staysPaused');
   };
-  const early = waiting().event('STOP').status('finish-migrate').answer('note own');
+  const early = waiting().event('STOP').status('finish-migrate').answer('recordPauseCause own');
   assert.equal(staysPaused(early.send(STOP_AND_COPY)), true);
-  const late = waiting().send(STOP_AND_COPY).status('finish-migrate').answer('note own');
+  const late = waiting()
+    .send(STOP_AND_COPY)
+    .status('finish-migrate')
+    .answer('recordPauseCause own');
   assert.equal(staysPaused(late), true);
   const asleep = waiting().event('SUSPEND').send(STOP_AND_COPY).status('finish-migrate');
   assert.equal(staysPaused(asleep), false);
@@ -93,7 +99,7 @@ test('a VM that runs, or has run again, is not frozen for switchover', () => {
 test('post-copy is refused when QEMU paused the VM itself, because it would also resume it', () => {
   const before = opened().send({ type: 'stopForPostcopy' }).status('finish-migrate');
   const between = opened().send({ type: 'stopForPostcopy' }).status('running');
-  between.answer('note stopped').answer('stop').status('finish-migrate');
+  between.answer('recordPauseCause stopped').answer('stop').status('finish-migrate');
   for (const { results } of [before, between]) {
     assert.deepEqual(results, ['stopForPostcopy ERR_DWCP_GUEST_STATE']);
   }
@@ -174,7 +180,7 @@ test('a pause followed by two more passes is attributed to the operator, even if
   const isOperators = (...names: string[]): boolean => {
     const bench = opened();
     for (const name of names) bench.send({ type: 'event', event: { name, data: {} } });
-    return bench.pending.includes('note own');
+    return bench.pending.includes('recordPauseCause own');
   };
   const PASS = 'MIGRATION_PASS';
   assert.equal(isOperators('STOP', PASS, PASS), true);
