@@ -55,7 +55,7 @@ function complete(fixture: CoreFixture, claim: Claim): readonly ClaimEffect[] {
   const effects = claim.step(IMMEDIATE_REVIEW);
   const proposal = effects.find((effect) => effect.type === 'propose');
   if (proposal === undefined) return effects;
-  fixture.vouchedClaim();
+  fixture.attestedClaim();
   const outcome = succeeded(fixture.log.apply(proposal.command));
   return [...effects, ...claim.step({ type: 'answered', outcome })];
 }
@@ -83,7 +83,7 @@ export const CLAIM_RULES: CoreRules = {
     );
     isLinked = false;
     fixture.expect(
-      copyOutcomeOf(answered.step({ type: 'ownerHeard' })) === 'refused',
+      copyOutcomeOf(answered.step({ type: 'ownerReplied' })) === 'refused',
       "the owner's answer is ignored",
     );
     fixture.restartOn(THIRD);
@@ -98,7 +98,7 @@ export const CLAIM_RULES: CoreRules = {
   },
   'a-second-claim-names-its-host': (fresh) => {
     const fixture = fresh();
-    fixture.accepts(fixture.vouchedClaim());
+    fixture.accepts(fixture.attestedClaim());
     fixture.restartOn(THIRD);
     const proposes = (claim: Claim): boolean => has(claim.step(IMMEDIATE_REVIEW), 'propose');
     fixture.expect(
@@ -111,7 +111,7 @@ export const CLAIM_RULES: CoreRules = {
     );
     const linked = claimOn(fixture, { from: null }, { isHostReachable: (host) => host === OWNER });
     fixture.expect(!proposes(linked), "a link counts as the earlier owner's answer");
-    linked.step({ type: 'formerOwnerHeard' });
+    linked.step({ type: 'formerOwnerReplied' });
     fixture.expect(proposes(linked), "the earlier owner's answer is ignored");
     fixture.bootOwner();
     fixture.expect(

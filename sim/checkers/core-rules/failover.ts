@@ -183,6 +183,6 @@ export const FAILOVER_RULES: CoreRules = {
     fixture.group = { ...fixture.group, leader: THIRD };
     fixture.expect(tried(newQueue()) === '', 'a follower begins a failover');
     fixture.dead = [OWNER, THIRD];
-    fixture.expect(has(newQueue().step(due), 'pokeLog'), 'a dead leader is left in office');
+    fixture.expect(has(newQueue().step(due), 'probeLeader'), 'a dead leader is left in office');
   },
 };

@@ -151,7 +151,7 @@ export class CoreFixture extends LogFixture {
         };
       }
       case 'propose':
-        if (action.command.type === 'claim') this.vouchedClaim();
+        if (action.command.type === 'claim') this.attestedClaim();
         return this.log.apply(action.command).ok ? { type: 'done' } : failure('ERR_DWCP_NOT_OWNER');
       case 'watchLog':
         return { type: 'timeout' };

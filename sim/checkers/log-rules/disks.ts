@@ -52,7 +52,7 @@ export const DISK_RULES: LogRules = {
     fixture.accepts({ type: 'register', vm: fixture.vm, host: BYSTANDER });
     fixture.expect(disks().type === 'unreported', 'a new start hides an unreported copy');
     const again = declareCurrentDisk(fixture, '/other');
-    fixture.accepts(fixture.vouchedClaim());
+    fixture.accepts(fixture.attestedClaim());
     fixture.accepts(fixture.ran('/unrelated'));
     const images = fixture.log.histories.get(fixture.vm)?.images ?? [];
     const isFollowed = images.some(

@@ -67,7 +67,7 @@ export class LogFixture {
   }
 
   /** Has every voter vouch for the newcomer. Returns its claim, which is yet to be applied. */
-  vouchedClaim(): Command<'claim'> {
+  attestedClaim(): Command<'claim'> {
     for (const host of this.log.hosts.voters())
       this.accepts({ type: 'vouch', ...this.run, host, inFavourOf: NEWCOMER });
     return { type: 'claim', ...this.run, host: NEWCOMER, operator: 'fencing' };

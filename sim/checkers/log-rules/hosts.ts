@@ -29,7 +29,7 @@ export const HOST_RULES: LogRules = {
   'a-removed-host-gets-nothing': (fixture) => {
     const { hosts } = fixture.log;
     const numbers = hosts.list().map(({ number }) => number);
-    const claim = fixture.vouchedClaim();
+    const claim = fixture.attestedClaim();
     fixture.accepts(DISMISS);
     fixture.refuses(claim);
     fixture.refuses(fixture.prepare());

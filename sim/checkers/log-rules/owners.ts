@@ -21,7 +21,7 @@ export const OWNER_RULES: LogRules = {
     fixture.refuses({ ...fixture.prepare(), epoch });
     fixture.refuses({ ...fixture.ran('/a'), epoch });
     fixture.refuses({ type: 'vouch', ...late, host, inFavourOf: NEWCOMER });
-    fixture.refuses({ ...fixture.vouchedClaim(), epoch });
+    fixture.refuses({ ...fixture.attestedClaim(), epoch });
     const commit = fixture.switchOver();
     fixture.refuses({ ...commit, epoch });
     fixture.refuses({ ...commit, type: 'abort', reason: '', epoch });
@@ -30,7 +30,7 @@ export const OWNER_RULES: LogRules = {
   },
   'epochs-rise': (fixture) => {
     const { vm, epoch } = fixture.run;
-    fixture.accepts(fixture.vouchedClaim());
+    fixture.accepts(fixture.attestedClaim());
     fixture.accepts(fixture.switchOver(fixture.prepare(BYSTANDER)));
     fixture.accepts({ type: 'unregister', ...fixture.run });
     fixture.accepts({ type: 'register', vm, host: NEWCOMER });
@@ -64,7 +64,7 @@ export const OWNER_RULES: LogRules = {
   'a-claim-ends-a-migration': (fixture) => {
     const { vm, host } = fixture.run;
     const commit = fixture.switchOver(fixture.prepare(BYSTANDER));
-    const claim = fixture.vouchedClaim();
+    const claim = fixture.attestedClaim();
     fixture.accepts(claim);
     // Under PBFT the first has used up the voters' word.
     if (!fixture.isPbft) fixture.accepts(claim);
@@ -79,7 +79,7 @@ export const OWNER_RULES: LogRules = {
     const stop = { type: 'ended', ...fixture.run, ending: 'stopped', bootId: null } as const;
     fixture.accepts(stop);
     fixture.accepts({ ...stop, ending: 'crashed' });
-    fixture.accepts(fixture.vouchedClaim());
+    fixture.accepts(fixture.attestedClaim());
     fixture.expect(
       fixture.log.wantedStates.ends.get(fixture.vm)?.ending === 'stopped',
       'the stop is lost',
@@ -103,13 +103,13 @@ export const OWNER_RULES: LogRules = {
     fixture.accepts(fixture.ran('/a'));
     fixture.expect(ending() === undefined, 'a VM that runs again still counts as crashed');
     fixture.accepts({ ...crash, ...fixture.run, ending: 'stopped' });
-    fixture.accepts({ ...fixture.vouchedClaim(), operator: 'ada' });
+    fixture.accepts({ ...fixture.attestedClaim(), operator: 'ada' });
     fixture.expect(ending() === undefined, "an old stop outranks an operator's claim");
   },
   'pbft-words-are-used-once': (fixture) => {
     if (!fixture.isPbft) return;
     const { vm, log } = fixture;
-    fixture.accepts(fixture.vouchedClaim());
+    fixture.accepts(fixture.attestedClaim());
     fixture.accepts({ type: 'unregister', ...fixture.run });
     fixture.accepts({ type: 'register', vm, host: BYSTANDER });
     const claim = { type: 'claim', ...fixture.run, host: NEWCOMER, operator: 'ada' } as const;
@@ -135,7 +135,7 @@ export const OWNER_RULES: LogRules = {
     if (!fixture.isPbft) return;
     const { run, log } = fixture;
     const voter = log.hosts.voters().find((host) => host !== run.host) ?? '';
-    const claim = fixture.vouchedClaim();
+    const claim = fixture.attestedClaim();
     fixture.refuses({ ...claim, host: voter });
     fixture.refuses({ type: 'vouch', ...run, host: BYSTANDER, inFavourOf: voter });
     const boot = log.bootOf(run.host);

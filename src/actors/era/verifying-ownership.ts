@@ -160,7 +160,7 @@ export class VerifyingOwnership implements Ownership {
   }
 
   #notVouchedError(vm: string): DwcpError {
-    const missingVouchCount = this.#log.machine.attestations.vouchesMissing(vm, this.#self);
+    const missingVouchCount = this.#log.machine.attestations.countMissingVouches(vm, this.#self);
     return new DwcpError(
       'ERR_DWCP_CONSENT',
       `under consensus "pbft", other voters must confirm that the host that owns "${vm}" is powered off before another host may take the VM over`,

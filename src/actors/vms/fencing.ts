@@ -138,7 +138,7 @@ class FencingActor {
   #stepQueue(input: QueueInput, context: Context): void {
     const { failOver, catchUpLog, warn, publishObstacle } = this.#dependencies;
     for (const effect of this.#failoverQueue.step(input)) {
-      if (effect.type === 'pokeLog') context.effect(catchUpLog);
+      if (effect.type === 'probeLeader') context.effect(catchUpLog);
       else if (effect.type === 'warn') {
         const { vm } = effect;
         const message = `cannot restart a VM of a dead host: ${effect.obstacle}`;

@@ -206,7 +206,7 @@ export class SpawnedVms implements StartChecks {
           if (put.ok && volumes) volumes.registry.redefined(vm, action.spec, done);
           else done(put);
         });
-      case 'noteStop':
+      case 'recordStop':
         return endReports
           ? endReports.add(vm, action.epoch, 'stopped', done)
           : answer(succeeded(DONE_INPUT));

@@ -56,11 +56,11 @@ export type ClaimInput =
   /** Evaluates the claim. It is the first input, and is repeated after each `awaitOwner` effect. */
   | { readonly type: 'review'; readonly nowUs: number }
   /** The owner answered a ping that was sent after the claim arrived. */
-  | { readonly type: 'ownerHeard' }
+  | { readonly type: 'ownerReplied' }
   /**
    * The host from which the VM was previously taken answered a ping sent after this claim arrived.
    */
-  | { readonly type: 'formerOwnerHeard' }
+  | { readonly type: 'formerOwnerReplied' }
   | { readonly type: 'prepared'; readonly outcome: Outcome<void>; readonly nowUs: number }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
 
@@ -135,7 +135,7 @@ export class Claim {
   step(input: ClaimInput): readonly ClaimEffect[] {
     if (input.type === 'answered') return this.#onLogAnswer(input.outcome);
     if (input.type === 'prepared') return this.#onPrepared(input.outcome, input.nowUs);
-    if (input.type === 'formerOwnerHeard') {
+    if (input.type === 'formerOwnerReplied') {
       this.#hasFormerOwnerAnswered = true;
       return [];
     }
@@ -146,7 +146,7 @@ export class Claim {
     // since.
     if (entry.epoch !== this.#ownershipAtRequest?.epoch)
       return this.#refuse({ type: 'overtaken' }, entry);
-    if (input.type === 'ownerHeard') return this.#refuse({ type: 'ownerAnswers' }, entry);
+    if (input.type === 'ownerReplied') return this.#refuse({ type: 'ownerAnswers' }, entry);
     const awaitsOperatorChoice =
       entry.owner === this.#knowledge.self && this.#knowledge.source()?.copy === 'undecided';
     return awaitsOperatorChoice

@@ -21,7 +21,7 @@ export type QueueEffect =
   /** Tries to restart the VM on another host. The outcome comes back as the input `tried`. */
   | { readonly type: 'failOver'; readonly vm: string }
   /** Sends a request to the log, so that the voters notice a dead leader. */
-  | { readonly type: 'pokeLog' }
+  | { readonly type: 'probeLeader' }
   | { readonly type: 'warn'; readonly vm: string; readonly obstacle: string };
 
 type Phase = 'idle' | 'trying';
@@ -86,7 +86,7 @@ export class FailoverQueue {
     // PBFT cluster does not replace a dead primary, and only the primary starts failovers.
     const { leader } = this.#knowledge.group();
     if (leader !== null && this.#knowledge.deadHosts().includes(leader))
-      return [{ type: 'pokeLog' }];
+      return [{ type: 'probeLeader' }];
     const entries = hosts.length === 0 ? [] : this.#knowledge.log().list();
     const vms = hosts
       .flatMap((host) => entries.filter(({ owner }) => owner === host))

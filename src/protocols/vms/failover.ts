@@ -21,21 +21,21 @@ import {
   type VmInput,
 } from './procedure.ts';
 
-type Phase = 'surveying' | 'admitting' | 'makingRoom' | 'vouching' | 'takingOver';
+type Phase = 'surveying' | 'admitting' | 'droppingCopies' | 'attesting' | 'takingOver';
 
 const NEXT_CANDIDATE_PHASES = [
   'admitting',
-  'makingRoom',
-  'vouching',
+  'droppingCopies',
+  'attesting',
   'takingOver',
   'ended',
 ] as const;
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['surveying', 'ended'],
-  surveying: ['admitting', 'makingRoom', 'ended'],
+  surveying: ['admitting', 'droppingCopies', 'ended'],
   admitting: NEXT_CANDIDATE_PHASES,
-  makingRoom: ['ended'],
-  vouching: ['takingOver', 'ended'],
+  droppingCopies: ['ended'],
+  attesting: ['takingOver', 'ended'],
   takingOver: NEXT_CANDIDATE_PHASES,
   ended: [],
 };
@@ -83,9 +83,9 @@ export class Failover extends Procedure<Phase, void> {
         return this.#choose(input.cluster);
       case 'admitting':
         return this.#onAdmitAnswer(input);
-      case 'makingRoom':
+      case 'droppingCopies':
         return this.fail(discardingHeldCopiesError(this.vm));
-      case 'vouching':
+      case 'attesting':
         return this.#handOver();
       case 'takingOver':
         return this.succeed();
@@ -125,7 +125,7 @@ export class Failover extends Procedure<Phase, void> {
     if (trustsPeers(knowledge)) return this.#handOver();
     const hosts = knowledge.group().voters.filter((voter) => voter !== this.#targetHost);
     const request = { type: 'vouch', vm, heir: this.#targetHost } as const;
-    return this.enter('vouching', { type: 'askAll', hosts, request });
+    return this.enter('attesting', { type: 'askAll', hosts, request });
   }
 
   /** Has the dead host's held copies discarded, for the next attempt. Null if there are none. */
@@ -136,7 +136,11 @@ export class Failover extends Procedure<Phase, void> {
       .filter(({ heldCopies = {} }) => Object.keys(heldCopies).map(ownerOf).includes(ownerOf(vm)))
       .map(({ name }) => name);
     if (hosts.length === 0) return null;
-    return this.enter('makingRoom', { type: 'askAll', hosts, request: { type: 'dropCopies', vm } });
+    return this.enter('droppingCopies', {
+      type: 'askAll',
+      hosts,
+      request: { type: 'dropCopies', vm },
+    });
   }
 
   #handOver(): VmEffects<void> {

@@ -189,8 +189,8 @@ export type VmAction =
    */
   | { readonly type: 'watchLog'; readonly timeoutMs: number }
   | { readonly type: 'putDefinition'; readonly spec: VmSpec | null; readonly autostart?: true }
-  /** Durably notes on this host that an operator has stopped the VM. */
-  | { readonly type: 'noteStop'; readonly epoch: number }
+  /** Durably records on this host that an operator has stopped the VM. */
+  | { readonly type: 'recordStop'; readonly epoch: number }
   /** Proposes a command to the replicated log. Fails if the log refuses it. */
   | {
       readonly type: 'propose';

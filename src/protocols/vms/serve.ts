@@ -106,13 +106,13 @@ class Boot extends Procedure<BootPhase, void> {
   }
 }
 
-type ShutdownPhase = 'catchingUp' | 'noting' | 'logging' | 'stopping' | 'unregistering';
+type ShutdownPhase = 'catchingUp' | 'recordingStop' | 'logging' | 'stopping' | 'unregistering';
 type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | 'alreadyOff' }>;
 
 const SHUTDOWN_TRANSITIONS: ProcedureTransitions<ShutdownPhase> = {
   new: ['catchingUp', 'stopping', 'unregistering', 'ended'],
-  catchingUp: ['noting', 'ended'],
-  noting: ['logging', 'unregistering', 'ended'],
+  catchingUp: ['recordingStop', 'ended'],
+  recordingStop: ['logging', 'unregistering', 'ended'],
   logging: ['unregistering', 'ended'],
   stopping: ['ended'],
   unregistering: ['ended'],
@@ -140,14 +140,14 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
     if (intendedEpoch !== undefined && intendedEpoch < epoch)
       return this.fail(stopSupersededError(this.vm));
     // A VM that has ended here may run elsewhere by now, which only the current log can tell.
-    const isOff = this.#hasEnded() || phase === 'noting' || phase === 'logging';
+    const isOff = this.#hasEnded() || phase === 'recordingStop' || phase === 'logging';
     if (phase === 'new' && isOff) return this.enter('catchingUp', { type: 'catchUp' });
     if (phase === 'catchingUp' && !isOff) return this.fail(stopSupersededError(this.vm));
     if (phase === 'catchingUp') {
       this.#lastEpoch = this.knowledge.log().histories.get(this.vm)?.lastEpoch ?? 0;
-      return this.enter('noting', { type: 'noteStop', epoch: this.#lastEpoch });
+      return this.enter('recordingStop', { type: 'recordStop', epoch: this.#lastEpoch });
     }
-    if (phase === 'noting' && this.knowledge.log().upgrade.isLatest) return this.#logStop();
+    if (phase === 'recordingStop' && this.knowledge.log().upgrade.isLatest) return this.#logStop();
     if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }

@@ -172,13 +172,13 @@ export class FenceForPeer extends Procedure<'catchingUp' | 'fencing', FenceProof
   }
 }
 
-type AttestFencingPhase = 'catchingUp' | 'fencing' | 'vouching';
+type AttestFencingPhase = 'catchingUp' | 'fencing' | 'attesting';
 
 const VOUCH_TRANSITIONS: ProcedureTransitions<AttestFencingPhase> = {
   new: ['catchingUp'],
   catchingUp: ['fencing', 'ended'],
-  fencing: ['vouching', 'ended'],
-  vouching: ['ended'],
+  fencing: ['attesting', 'ended'],
+  attesting: ['ended'],
   ended: [],
 };
 
@@ -209,13 +209,13 @@ export class AttestFencing extends Procedure<AttestFencingPhase, void> {
         assert(input.type === 'fenced', 'fencing is answered with a proof');
         const claimFields = { vm, epoch: input.proof.epoch, host: knowledge.self };
         const command = { type: 'vouch', ...claimFields, inFavourOf: this.#takeoverHost } as const;
-        return this.enter('vouching', {
+        return this.enter('attesting', {
           type: 'propose',
           command,
           timeoutMs: ATTESTATION_TIMEOUT_MS,
         });
       }
-      case 'vouching':
+      case 'attesting':
         return this.succeed();
     }
   }

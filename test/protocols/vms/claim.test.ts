@@ -35,13 +35,16 @@ test('a claim waits for the link to the owner to fail, and is proposed once', ()
   const step = claim(scene);
   assert.equal(step(REVIEW), 'awaitOwner');
   scene.dead = ['b'];
-  assert.deepEqual([step(REVIEW), step(REVIEW), step({ type: 'ownerHeard' })], ['propose', '', '']);
+  assert.deepEqual(
+    [step(REVIEW), step(REVIEW), step({ type: 'ownerReplied' })],
+    ['propose', '', ''],
+  );
   const outcome = succeeded({ ok: false, code: 'otherEpoch', vm: null } as const);
   assert.equal(step({ type: 'answered', outcome }), 'notTaken');
 });
 
 test('a claim is refused if the owner replies or its link stays up', () => {
-  for (const input of [{ type: 'ownerHeard' }, { type: 'review', nowUs: 10 }] as const) {
+  for (const input of [{ type: 'ownerReplied' }, { type: 'review', nowUs: 10 }] as const) {
     const step = claim(Object.assign(new Scene(), { dead: [] }));
     assert.deepEqual([step(REVIEW), step(input)], ['awaitOwner', 'ownerAnswers']);
   }

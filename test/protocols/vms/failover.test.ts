@@ -131,7 +131,7 @@ describe('the leader', () => {
     scene.leader = 'c';
     assert.deepEqual([tried('w'), due()], ['', '']);
     scene.leader = 'b';
-    assert.equal(due(), 'pokeLog');
+    assert.equal(due(), 'probeLeader');
   });
 });
 

@@ -126,7 +126,7 @@ test('a stop is first recorded in the log, and also cancels a restart in progres
   const boot = { ...bootAction('x', SPEC, scene.known), isRestart: true } as const;
   assert.equal(refusalToStartProcess('x', boot, scene.known), null);
   const stop = procedureFor({ type: 'stop', vm: 'x', force: false }, scene.known);
-  assert.deepEqual(steps(stop, BEGIN, DONE), ['catchUp', 'noteStop']);
+  assert.deepEqual(steps(stop, BEGIN, DONE), ['catchUp', 'recordStop']);
   scene.pendingEnds.set('x', { host: 'a', epoch: 1, ending: 'stopped', bootId: null });
   assert.match(refusalToStartProcess('x', boot, scene.known)?.message ?? '', /stopped/);
   assert.deepEqual(steps(stop, DONE, DONE), ['ended', 'unregister']);

@@ -146,7 +146,7 @@ export class Claims {
         const link = links.get(effect.owner);
         if (link === null || link === claim.pingedLink) return;
         claim.pingedLink = link;
-        const type = effect.type === 'awaitOwner' ? 'ownerHeard' : 'formerOwnerHeard';
+        const type = effect.type === 'awaitOwner' ? 'ownerReplied' : 'formerOwnerReplied';
         const notify = context.listener<null>(() => message({ type }));
         const onPeerResponse = (): void => void notify(null);
         return context.effect(() => link.link.tell({ type: 'probe', onPeerResponse }));

@@ -45,9 +45,13 @@ interface RestartAttempts {
   failedOn: readonly string[];
 }
 
-type Phase = 'meeting' | 'idle' | 'trying';
+type Phase = 'discoveringPeers' | 'idle' | 'trying';
 
-const TRANSITIONS: Transitions<Phase> = { meeting: ['idle'], idle: ['trying'], trying: ['idle'] };
+const TRANSITIONS: Transitions<Phase> = {
+  discoveringPeers: ['idle'],
+  idle: ['trying'],
+  trying: ['idle'],
+};
 
 export const CRASHES_PER_WINDOW_MAX = 5;
 const CRASH_WINDOW_US = 600_000_000;
@@ -59,7 +63,7 @@ const PEER_DISCOVERY_WAIT_US = 15_000_000;
 export class RestartLoop {
   readonly #knowledge: HostKnowledge;
   readonly #startedUs: number;
-  readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'meeting');
+  readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'discoveringPeers');
   readonly #attempts = new Map<string, RestartAttempts>();
   readonly #obstacles = new Map<string, DwcpError>();
   /** The VM whose turn it is. */
@@ -79,7 +83,8 @@ export class RestartLoop {
 
   step(input: LoopInput): readonly LoopEffect[] {
     const { nowUs } = input;
-    if (this.#phases.is('meeting') && this.#hasDiscoveredPeers(nowUs)) this.#phases.enter('idle');
+    if (this.#phases.is('discoveringPeers') && this.#hasDiscoveredPeers(nowUs))
+      this.#phases.enter('idle');
     const givenUp = this.#review(nowUs);
     if (input.type === 'slow') this.#skipSlowVm(input.vm);
     const failures = input.type === 'tried' ? this.#onAttemptResult(input, nowUs) : [];
