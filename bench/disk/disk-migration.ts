@@ -144,7 +144,7 @@ async function runAll(
             arm,
             isShared: settings.storage === 'shared',
             guest,
-            folder: directory,
+            directory,
             image,
             checkMs,
             addresses,
@@ -161,18 +161,18 @@ async function runAll(
 
 /** Processes that a failed run leaves behind are killed when the lab's namespaces are removed. */
 async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskMigration[]> {
-  mkdirSync(plan.folder);
+  mkdirSync(plan.directory);
   await run('cp', ['--sparse=always', template, plan.image]);
   // Sync now, or the guest's first flush would have to write out the whole copied image.
   await run('sync', [plan.image]);
   const script = fileURLToPath(new URL('./source-host.js', import.meta.url));
   const [first = '', ...rest] = [...plan.enter.a, process.execPath, script, JSON.stringify(plan)];
-  const env = { ...process.env, TMPDIR: plan.folder };
+  const env = { ...process.env, TMPDIR: plan.directory };
   const { stdout } = await run(first, rest, { env }).catch((cause: { stderr?: string }) => {
     const why = /^\w*Error.*/m.exec(cause.stderr ?? '')?.[0] ?? 'its process was ended';
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the run "${plan.arm}" failed: ${why}`, { cause });
   });
-  rmSync(plan.folder, { recursive: true });
+  rmSync(plan.directory, { recursive: true });
   return JSON.parse(stdout) as readonly DiskMigration[];
 }
 

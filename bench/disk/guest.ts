@@ -15,7 +15,7 @@ export interface DiskPlan extends Pick<Wan, 'addresses' | 'enter'> {
   readonly isShared: boolean;
   readonly guest: LinuxGuest;
   /** A directory that only this run uses. The file `image` is also private to the run. */
-  readonly folder: string;
+  readonly directory: string;
   readonly image: string;
   /** The time that the guest needs to read back every block that it writes. */
   readonly checkMs: number;

@@ -31,12 +31,12 @@ const TUNED = {
 };
 
 export async function migrateWithMirror(plan: DiskPlan): Promise<DiskMigration> {
-  const copy = join(plan.folder, 'copy.raw');
+  const copy = join(plan.directory, 'copy.raw');
   writeFileSync(copy, '');
   truncateSync(copy, statSync(plan.image).size);
   const source = await launch(plan, 'a', plan.image);
   const target = await launch(plan, 'b', plan.isShared ? plan.image : copy);
-  const watch = new WriteWatch([plan.folder]);
+  const watch = new WriteWatch([plan.directory]);
   try {
     return await measure(plan, watch, () => migrate(plan, source.qmp, target.qmp));
   } finally {
@@ -46,7 +46,7 @@ export async function migrateWithMirror(plan: DiskPlan): Promise<DiskMigration> 
 }
 
 function launch(plan: DiskPlan, side: 'a' | 'b', image: string): Promise<VmHandle> {
-  const directory = join(plan.folder, 'qemu-guests');
+  const directory = join(plan.directory, 'qemu-guests');
   const args = argumentsWith(plan, image).map((arg) => arg.replace('@RUN@', join(directory, side)));
   const vm = { qemu: plan.guest.qemu, args, statePath: '', memoryBytes: 0 };
   if (side === 'a') return launchVm(vm, directory, side, []);

@@ -37,7 +37,7 @@ export type EndReport =
       readonly digest: string;
     }
   | {
-      readonly type: 'landed';
+      readonly type: 'allReceived';
       readonly bytes: number;
       readonly cpuSeconds: number;
       readonly grownBytes: number;
@@ -104,7 +104,13 @@ function runEnd(plan: EndPlan): void {
       const usedCpuSeconds = cpuSeconds();
       const bytes = receiver.counters().writtenBytes;
       const grownBytes = resident.stop();
-      report({ type: 'landed', bytes, cpuSeconds: usedCpuSeconds, grownBytes, digest: digest() });
+      report({
+        type: 'allReceived',
+        bytes,
+        cpuSeconds: usedCpuSeconds,
+        grownBytes,
+        digest: digest(),
+      });
       transport.close();
       process.disconnect();
     });

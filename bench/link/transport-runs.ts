@@ -49,7 +49,7 @@ export async function runOurs(
     try {
       const sent = await reportOf(sender, 'sent');
       receiver.send('finish');
-      const received = await reportOf(receiver, 'landed');
+      const received = await reportOf(receiver, 'allReceived');
       assert(received.bytes === shape.regionBytes * shape.passes, `${received.bytes} bytes landed`);
       assert(received.digest === sent.digest, 'source and destination memory differ');
       return {

@@ -159,12 +159,12 @@ export class Settling {
   #await(limitUs: number, isDone: () => boolean | Promise<boolean>): boolean {
     const world = this.#world;
     const { agents, machines } = this.#dependencies;
-    let phase: 'looking' | 'done' | 'late' = 'looking';
+    let phase: 'polling' | 'done' | 'late' = 'polling';
     const poll = async (): Promise<void> => {
-      if (phase !== 'looking') return;
+      if (phase !== 'polling') return;
       // The error of a failed disk asks the operator to restart the agent.
       for (const host of agents.hostsWithDiskErrors) machines.restart(host);
-      if ((await isDone()) && phase === 'looking') phase = 'done';
+      if ((await isDone()) && phase === 'polling') phase = 'done';
       else schedulePoll();
     };
     const schedulePoll = (): void => {

@@ -62,7 +62,7 @@ test('a chunk that overwrites newer content is caught by the ledger checker', ()
   assertCaught('ledger', PageReceiving.prototype, 'take', (take) => {
     return function (this: PageReceiving, chunk, frameBytes) {
       const taken = take.call(this, chunk, frameBytes);
-      if (chunk.type === 'pages' && taken === 'landed') {
+      if (chunk.type === 'pages' && taken === 'written') {
         for (const [index, page] of chunk.pages.entries()) {
           const record = chunk.record(index);
           if (record.kind !== 'whole') continue;

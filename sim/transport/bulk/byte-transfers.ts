@@ -161,7 +161,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
    * Buffers a chunk until all earlier ones are written. It is acknowledged once the local socket
    * has accepted it.
    */
-  take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null {
+  take(chunk: PageChunk | ByteChunk, frameBytes: number): 'written' | 'duplicate' | null {
     if (chunk.type !== 'bytes') return null;
     if (this.#isOver) return 'duplicate';
     const offer = this.#core.offered(chunk.seq, frameBytes);
@@ -169,7 +169,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
     this.#bufferedChunks.set(chunk.seq, chunk);
     this.#wireBytes += frameBytes;
     this.#flush();
-    return 'landed';
+    return 'written';
   }
 
   ack(): Ack {

@@ -80,7 +80,7 @@ export class Inbound {
   ): void {
     const taken = receiver.take(chunk, frameBytes);
     if (taken === null) return stream.fail('ERR_DWCP_PROTOCOL', 'sequence or credit exceeded');
-    if (taken === 'landed') this.#onChunkWritten();
+    if (taken === 'written') this.#onChunkWritten();
     else this.#state.counts.chunksDuplicate += 1;
     if (receiver.refusals.hasUnconfirmed()) this.#sendRefusals();
     stream.sendAck(receiver.name, receiver.ack());

@@ -62,7 +62,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     return this.#core.holds(seq);
   }
 
-  take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null {
+  take(chunk: PageChunk | ByteChunk, frameBytes: number): 'written' | 'duplicate' | null {
     if (chunk.type !== 'pages') return null;
     const { seq, pages } = chunk;
     const offer = this.#core.offered(seq, frameBytes);
@@ -73,7 +73,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     }
     this.#core.markWritten(seq);
     this.#writtenBytes += pages.length * PAGE_BYTES;
-    return 'landed';
+    return 'written';
   }
 
   ack(): Ack {

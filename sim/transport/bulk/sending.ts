@@ -174,7 +174,7 @@ export interface Receiving {
   /** Whether the chunk with this sequence was already received. */
   holds(seq: number): boolean;
   /** Returns null if the chunk violates the protocol. Its stream is then closed. */
-  take(chunk: PageChunk | ByteChunk, frameBytes: number): 'landed' | 'duplicate' | null;
+  take(chunk: PageChunk | ByteChunk, frameBytes: number): 'written' | 'duplicate' | null;
   ack(): Ack;
   readonly refusals: RefusalLog;
   fail(error: DwcpError): void;
