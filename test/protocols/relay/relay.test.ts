@@ -25,7 +25,7 @@ function relay(...inputs: readonly RelayInput[]): RelayCore {
 /** Summarises a step's effects. */
 function summarize(effects: readonly RelayEffect[]): readonly string[] {
   return effects.map((effect) =>
-    effect.type === 'sendMessage' ? `say ${effect.message.type}` : effect.type,
+    effect.type === 'sendMessage' ? `send ${effect.message.type}` : effect.type,
   );
 }
 
@@ -40,13 +40,13 @@ const ACCEPTED: RelayInput = { type: 'accepted', ...CARRIED, ...ROUTE };
 describe('a relay', () => {
   test('opens a connection at the peer before it reads from the local client', () => {
     const core = relay(LINK);
-    assert.deepEqual(summarize(core.step(ACCEPTED)), ['receive', 'say open']);
+    assert.deepEqual(summarize(core.step(ACCEPTED)), ['receive', 'send open']);
     assert.deepEqual(summarize(core.step(OPENED)), ['send']);
   });
 
   test('closes a connection only once both sides have received all data', () => {
     const core = relay(LINK, ACCEPTED, OPENED);
-    assert.deepEqual(summarize(core.step({ type: 'sentAll', ...CARRIED })), ['say ended']);
+    assert.deepEqual(summarize(core.step({ type: 'sentAll', ...CARRIED })), ['send ended']);
     assert.deepEqual(core.step(receivedInput({ type: 'ended', connection: 7 })), [
       { type: 'close', ...CARRIED, reason: null },
     ]);
@@ -61,17 +61,17 @@ describe('a relay', () => {
     const core = relay(LINK);
     const asked = (target: string): readonly string[] =>
       summarize(core.step(receivedInput({ type: 'open', connection: 9, target, isEncoded: true })));
-    assert.deepEqual(asked('tcp:127.0.0.1:22'), ['say closed']);
+    assert.deepEqual(asked('tcp:127.0.0.1:22'), ['send closed']);
     assert.deepEqual(asked(TARGET), ['dial']);
   });
 
   test('retransmits data that may have been lost in a link failure', () => {
     const opening = relay(LINK, ACCEPTED, DOWN);
-    assert.deepEqual(summarize(opening.step(LINK)), ['say held', 'say open']);
+    assert.deepEqual(summarize(opening.step(LINK)), ['send held', 'send open']);
     const opened = relay(LINK, ACCEPTED, OPENED);
     opened.step({ type: 'sentAll', ...CARRIED });
     opened.step(DOWN);
-    assert.deepEqual(summarize(opened.step(LINK)), ['say held', 'say ended']);
+    assert.deepEqual(summarize(opened.step(LINK)), ['send held', 'send ended']);
   });
 
   test('drops connections that the peer no longer has, and all of them if the peer restarted', () => {
@@ -100,7 +100,7 @@ describe('a relay', () => {
     const core = relay(LINK, ACCEPTED, OPENED, DOWN);
     assert.deepEqual(
       summarize(core.step({ type: 'accepted', peer: 'b', connection: 8, ...ROUTE })),
-      ['receive', 'say open'],
+      ['receive', 'send open'],
     );
   });
 
@@ -108,7 +108,7 @@ describe('a relay', () => {
     const core = relay(LINK, ACCEPTED, OPENED);
     const due: RelayInput = { type: 'cutDue', peer: 'b' };
     const steps = [DOWN, DOWN, LINK, due, DOWN, due].map((input) => summarize(core.step(input)));
-    assert.deepEqual(steps, [['timeCut'], [], ['say held'], [], ['timeCut'], ['close']]);
+    assert.deepEqual(steps, [['timeCut'], [], ['send held'], [], ['timeCut'], ['close']]);
   });
 
   test('closes a connection with an overdue handshake only if it may be keeping a VM paused', () => {
@@ -126,7 +126,7 @@ describe('a relay', () => {
 
   test('sends no encoded frames to a peer that cannot decode them', () => {
     const plain = receivedInput({ type: 'opened', connection: 7, isEncoded: false });
-    assert.deepEqual(summarize(relay(LINK, ACCEPTED).step(plain)), ['close', 'say closed']);
+    assert.deepEqual(summarize(relay(LINK, ACCEPTED).step(plain)), ['close', 'send closed']);
   });
 
   test('encodes data unless the link has low latency and no rate limit', () => {
