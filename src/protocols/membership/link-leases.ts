@@ -16,8 +16,8 @@ export type LinkLeaseInput =
   | { readonly type: 'linkUp' | 'linkDown' | 'kept'; readonly peer: string };
 
 /**
- * An action on the link to `peer`. `keep` asks the peer to keep the link open. `requestDial` asks the
- * peer to dial us, which is needed when the peer is the side that dials.
+ * An action on the link to `peer`. `keep` asks the peer to keep the link open. `requestDial`
+ * asks the peer to dial us, which is needed when the peer is the side that dials.
  */
 export interface LinkLeaseEffect {
   readonly type: 'open' | 'close' | 'keep' | 'requestDial';

@@ -75,8 +75,8 @@ export class DestinationState {
   /** The pages received so far are kept if the transfer is interrupted, so that it can continue. */
   keepsPagesOnInterruption = false;
   /**
-   * The page transfer was lost. Nothing more arrives until the source asks to continue (`reattachAfterRestart`)
-   * or to start over (`prepareRequest`).
+   * The page transfer was lost. Nothing more arrives until the source asks to continue
+   * (`reattachAfterRestart`) or to start over (`prepareRequest`).
    */
   needsReattach = false;
   /** The source was sent `started`, which a broken link may have lost. */

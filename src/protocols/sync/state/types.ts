@@ -89,7 +89,7 @@ export type StateEffect =
   | { readonly type: 'setTimer'; readonly atUs: number }
   | { readonly type: 'begin' | 'commit' | 'arrived'; readonly manifest: StateManifest }
   /**
-   * Operations on one chunk transfer: `receive` receives it, `verify` checks its hash, and `serve`
+   * Operations on one chunk transfer: `receive` stores it, `verify` checks its hash, and `serve`
    * sends it. Each `receive` or `serve` is followed by exactly one `close`.
    */
   | { readonly type: 'receive' | 'verify' | 'serve' | 'close'; readonly transfer: ChunkTransfer }
