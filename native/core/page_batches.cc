@@ -26,15 +26,17 @@ PageBatches::Batch* PageBatches::Next() {
     refused_.reset();
   }
   if (resend_ != nullptr && !resend_->handed_out()) return resend_.get();
-  // Do not start the next batch of pages while zero-copy RDMA writes of an earlier batch are in
-  // flight. Both batches may contain the same page, and the older write could arrive last.
-  if (staged_ > 0 && zero_copy_chunks_ > 0) return nullptr;
-  // A batch need not wait for the last chunks of earlier ones if it lies beyond their pages, as in
-  // the first round. Otherwise all threads but one would idle at the end of every batch.
+  // A batch that may share pages with an earlier one waits until that one is in chunks. If any are
+  // zero-copy, it waits for their acknowledgement too, because the older write could arrive last.
+  return NextBeyond(zero_copy_chunks_ > 0 ? 0 : staged_);
+}
+
+// The first batch from `from` on that has pages left, if each batch up to it lies beyond the pages
+// of those before, as in the first round. Waiting would idle the link at the end of every batch.
+PageBatches::Batch* PageBatches::NextBeyond(size_t from) {
   uint64_t earlier_end = 0;
-  for (size_t i = staged_; i < batches_.size() && batches_[i].first >= earlier_end; i++) {
+  for (size_t i = from; i < batches_.size() && batches_[i].first >= earlier_end; i++) {
     if (!batches_[i].handed_out()) return &batches_[i];
-    if (zero_copy_chunks_ > 0) break;
     earlier_end = std::max(earlier_end, batches_[i].end);
   }
   return nullptr;
@@ -113,9 +115,10 @@ bool PageBatches::Refuse(uint32_t page) {
 
 // Whether the next pages may be sent by zero-copy RDMA. A page that the receiver asked for again is
 // sent from a copy, so that the guest cannot change it in flight. Zero-copy also waits for earlier
-// batches of pages to complete, because they may contain the same page.
+// batches to complete if they may contain the same page.
 bool PageBatches::MayUseZeroCopy() {
-  return !batches_.empty() && Next() == &batches_.front() && MaySendRefusable();
+  const Batch* next = Next();
+  return next != nullptr && next == NextBeyond(0) && MaySendRefusable();
 }
 
 void PageBatches::BeginZeroCopy() {

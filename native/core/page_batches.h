@@ -103,6 +103,7 @@ class PageBatches {
   };
 
   Batch* Next();
+  Batch* NextBeyond(size_t from);
   void FinishStaging(uint64_t last_seq);
   bool Refuse(uint32_t page);
 

@@ -29,7 +29,7 @@ class PageSet {
   void Subtract(const PageSet& other);
   uint64_t Size() const;
   // First page at or after `from` that is in the set, or page_count() when there is none.
-  uint64_t Next(uint64_t from) const { return NextIn(from, page_count_); }
+  uint64_t Next(uint64_t from) const { return Has(from) ? from : NextIn(from, page_count_); }
   // The first page from `from` to before `end` that is in the set, or is not, or else `end`.
   uint64_t NextIn(uint64_t from, uint64_t end) const { return Seek(from, end, true); }
   uint64_t NextAbsent(uint64_t from, uint64_t end) const { return Seek(from, end, false); }

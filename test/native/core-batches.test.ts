@@ -31,7 +31,7 @@ test("a peer's list of refused pages is rejected if it has a page outside the re
   assert.deepEqual(sent().refused(2 ** 40, [1]), []);
 });
 
-test('a later batch waits for a zero-copy write, and no zero-copy write starts while an earlier batch is in flight', () => {
+test('a page waits for its earlier zero-copy write, and is not sent zero-copy while its earlier batch is in flight', () => {
   const batches = sent(true);
   batches.add([2], 1);
   assert.ok(!batches.hasWork());
@@ -54,11 +54,13 @@ test("a batch starts while another is unfinished only if all its pages come afte
   assert.deepEqual([batches.takeWrittenChunks(2), batches.take(4)], [3, [70_001]]);
 });
 
-test('a batch that starts while another is unfinished is not sent zero-copy', () => {
-  const batches = new PageBatches(8);
-  for (const page of [1, 2]) batches.add([page], 0);
-  batches.take(1);
-  assert.deepEqual([batches.hasWork(), batches.mayWriteZeroCopy()], [true, false]);
+test('zero-copy writes go on into the next batch only if all its pages come after those in flight', () => {
+  const batches = sent(true);
+  for (const page of [3, 1]) batches.add([page], 1);
+  batches.beginZeroCopy();
+  assert.deepEqual(batches.take(4), [3]);
+  batches.built(1, 2);
+  assert.ok(!batches.hasWork(), 'page 1 is still being written');
 });
 
 test('refused pages are reported again until acknowledged, and an acknowledgement that crosses a repeat counts', () => {

@@ -512,7 +512,7 @@ void EngineWrap::WriteReturn(const Napi::CallbackInfo& info) {
 
 Napi::Value EngineWrap::SendBatch(const Napi::CallbackInfo& info) {
   PageSet& pages = PageSetWrap::From(info[1]).set();
-  Engine::Guard guard(engine_.get());
+  Engine::Turn turn(engine_.get());
   auto* sender = dynamic_cast<PageSender*>(engine_->sender(Int(info, 0)));
   if (sender == nullptr) return HandleOrErrno(info.Env(), -EBADF);
   if (pages.page_count() != sender->page_count()) return HandleOrErrno(info.Env(), -EINVAL);
