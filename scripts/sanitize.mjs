@@ -63,9 +63,9 @@ const runs = [
     args: (time) => [`-max_total_time=${time}`, '-max_len=4096', `-artifact_prefix=${out}/`],
   },
   {
-    name: 'busy_bytes_property',
+    name: 'staging_target_property',
     sanitize: 'address,undefined',
-    files: ['native/fuzz/busy_bytes_property.cc'],
+    files: ['native/fuzz/staging_target_property.cc'],
     seconds: 1,
     args: () => [],
   },

@@ -6,8 +6,6 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "core/busy_bytes.h"
-
 namespace dwcp {
 
 class StagingTarget {
@@ -17,10 +15,10 @@ class StagingTarget {
   void SetChunkBytes(uint64_t chunk_bytes) { chunk_bytes_ = chunk_bytes; }
 
   uint64_t bytes() const {
-    // The sizes suit two threads at each end. More threads need more only if the link is fast.
-    const uint64_t threads =
-        peak_rate_ < BusyBytes::kFastRate ? 2 : std::max<uint64_t>(2, threads_);
-    return std::max(busy_.bytes(), kBusyChunks * chunk_bytes_) * threads / 2 + path_bytes_;
+    const uint64_t threads = peak_rate_ < kFastRate ? 2 : std::max<uint64_t>(2, threads_);
+    const uint64_t least = threads * std::max(kThreadBytes, kThreadChunks * chunk_bytes_);
+    const auto stall_bytes = static_cast<uint64_t>(peak_rate_ * kStallUs);
+    return std::max(least, std::min(stall_bytes, kStallBytesMax)) + path_bytes_;
   }
   // How many I/O threads serve the link's streams.
   void SetThreads(uint64_t threads) { threads_ = threads; }
@@ -32,7 +30,6 @@ class StagingTarget {
                         static_cast<double>(now_us - last_us_);
     last_us_ = now_us;
     last_acked_bytes_ = acked_bytes;
-    busy_.Measure(rate);
     // Keep a slowly decaying peak: acknowledgements are bursty, and a pause is not a slower path.
     peak_rate_ = std::max(rate, peak_rate_ * kPeakDecay);
     rtt_us_ = std::max(static_cast<double>(rtt_us), rtt_us_ * kPeakDecay);
@@ -42,10 +39,14 @@ class StagingTarget {
   }
 
  private:
-  static constexpr uint64_t kBusyChunks = 4;
+  // What keeps one thread at each end busy. Below 1 GB/s, two threads suffice.
+  static constexpr uint64_t kThreadBytes = 3 << 20, kThreadChunks = 2;
+  static constexpr double kFastRate = 1000;
+  // A thread may wait this long for a core while it holds chunks, and the others must not run dry.
+  static constexpr double kStallUs = 12000;
+  static constexpr uint64_t kStallBytesMax = 24 << 20;
   static constexpr double kPeakDecay = 0.98;
 
-  BusyBytes busy_;
   uint64_t chunk_bytes_;
   uint64_t threads_ = 1;
   uint64_t path_bytes_ = 0;
