@@ -15,6 +15,7 @@
 #include "crypto/encryptor.h"
 #include "engine/frame.h"
 #include "engine/transfer/region_pin.h"
+#include "memory/spliced_memory.h"
 
 namespace dwcp {
 
@@ -163,10 +164,7 @@ struct Buffer {
   static uint8_t* Allocate(PayloadKind payload_kind, size_t bytes) {
     if (payload_kind == PayloadKind::kAnything)
       return static_cast<uint8_t*>(::operator new (bytes, std::align_val_t{4096}));
-    void* const mapped =
-        mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (mapped == MAP_FAILED) throw std::bad_alloc();
-    return static_cast<uint8_t*>(mapped);
+    return MapSplicedMemory(bytes);
   }
   static void Deallocate(PayloadKind payload_kind, uint8_t* memory, size_t bytes) {
     if (payload_kind == PayloadKind::kAnything)
