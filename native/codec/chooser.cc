@@ -51,6 +51,8 @@ constexpr double kWireWeight = 0.2;
 constexpr double kBiasStep = 1.0 / 8, kBiasMax = 2;
 // A wire that carries less than this share of its known rate does not limit the transfer.
 constexpr double kBusyShare = 0.75;
+// A codec is affordable while the backlog keeps the wire busy for as long as this many chunks take.
+constexpr double kReserveChunks = 4;
 // Below this rate, copying a page takes a few percent of the time that the link needs for it.
 constexpr double kSlowLinkRate = 20e6;
 constexpr double kAlwaysCompressedBelow = kTypicalProfiles[kLz4Step].rate / 2;
@@ -159,19 +161,23 @@ size_t CodecChooser::BiasedStep() const {
 }
 
 // A thorough codec saves a few percent of a chunk's time on the wire. That is lost many times over
-// if the wire runs dry meanwhile, as it would at the start of every round.
+// if the wire runs dry meanwhile, as it would at the start of every round. So the backlog bounds
+// the choice, from below too: LZ4 adds a third to the bytes, and pays only if the wire needs them.
 size_t CodecChooser::StepInTime(size_t step, uint64_t backlog_bytes) const {
   if (wire_rate_ < kSlowLinkRate) return step;
   const double backlog_sec = static_cast<double>(backlog_bytes) / wire_rate_;
-  while (step > kZstdStep && kUsualBytes / (Of(step).rate * CpuShare()) > backlog_sec) step--;
-  return step;
+  const auto is_affordable = [&](size_t each) {
+    return kReserveChunks * kUsualBytes / (Of(each).rate * CpuShare()) <= backlog_sec;
+  };
+  while (step > kZstdStep && !is_affordable(step)) step--;
+  return step == kLz4Step && is_wire_busy_ && is_affordable(kZstdStep) ? kZstdStep : step;
 }
 
 bool CodecChooser::has_time() const { return is_link_full_ && wire_rate_ < kSlowLinkRate; }
 
-CodecTrial CodecChooser::Next(uint64_t backlog_bytes) {
+CodecTrial CodecChooser::Next(std::optional<uint64_t> backlog_bytes) {
   if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};
-  const size_t best = StepInTime(BiasedStep(), backlog_bytes);
+  const size_t best = backlog_bytes ? StepInTime(BiasedStep(), *backlog_bytes) : BiasedStep();
   const bool is_incompressible = Of(kZstdStep).ratio < 1 + kGainMin;
   const uint32_t every = is_incompressible ? kTrialEveryIncompressible : kTrialEvery;
   if (++turns_ % every != 0) return {kCodecLadder[best], {}};

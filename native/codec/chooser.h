@@ -4,6 +4,7 @@
 #pragma once
 #include <array>
 #include <cstdint>
+#include <optional>
 
 #include "codec/policy.h"
 
@@ -27,7 +28,7 @@ class CodecChooser {
   // Returns the codec for the next chunk. Occasionally it also names a second codec (the "rival"),
   // which the caller runs on the same bytes for comparison. `backlog_bytes` are encoded, and not
   // acknowledged yet.
-  CodecTrial Next(uint64_t backlog_bytes = UINT64_MAX);
+  CodecTrial Next(std::optional<uint64_t> backlog_bytes = {});
   // Says, for a chunk, whether the encoders had to wait for the link or the link has to wait for
   // them. Next is biased to stronger or cheaper codecs than Best, until neither waits.
   void AdjustBias(bool is_link_full);

@@ -11,7 +11,8 @@ namespace {
 
 // Few pages may wait for the sender, because QEMU takes them for delivered. If it pauses the VM by
 // itself, they add to the downtime. So a batch is what the sender gets through in about this time.
-constexpr auto kBatchTime = std::chrono::milliseconds(20);
+constexpr std::chrono::duration<double> kBatchTime = std::chrono::milliseconds(20);
+constexpr double kShareWeight = 1.0 / 8;
 constexpr size_t kWaitingBuffersMax = 8;
 constexpr size_t kWaitingPagesMax = 32768;
 // Pages in chunks may be many more, for a long round trip or while storage is read.
@@ -85,10 +86,13 @@ std::optional<PageSet> PageQueue::Take(std::optional<uint64_t> last_sequence) {
   return batch;
 }
 
+// The sender works in bursts. Shrinking after each pause would make small chunks, which compress
+// badly, so the limit follows an average.
 void PageQueue::AdaptWaitingLimit() {
   const auto took = std::chrono::steady_clock::now() - *std::exchange(taken_at_, std::nullopt);
-  if (took > kBatchTime) waiting_buffers_max_ = std::max<size_t>(1, waiting_buffers_max_ / 2);
-  if (took < kBatchTime / 2 && waiting_buffers_max_ < kWaitingBuffersMax) waiting_buffers_max_++;
+  buffer_share_ += kShareWeight * (took / kBatchTime / waiting_buffers_max_ - buffer_share_);
+  buffer_share_ = std::clamp(buffer_share_, 0.5 / kWaitingBuffersMax, 2.0);
+  waiting_buffers_max_ = std::clamp<size_t>(1 / buffer_share_, 1, kWaitingBuffersMax);
 }
 
 void PageQueue::Acknowledge(size_t batches) {

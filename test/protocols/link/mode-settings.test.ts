@@ -17,7 +17,8 @@ test("each mode's initial settings are within its bounds, with whole pages per c
 test('modes for longer network paths use smaller chunks and longer timeouts', () => {
   const [near, between, far] = LINK_MODES.map((mode) => resolveLinkSettings(mode, AUTO));
   assert.ok(near && between && far);
-  assert.ok(near.chunk.startBytes > between.chunk.startBytes);
+  assert.equal(near.chunk.startBytes, between.chunk.startBytes);
+  assert.ok(near.chunk.minBytes > between.chunk.minBytes);
   assert.ok(between.chunk.startBytes > far.chunk.startBytes);
   assert.ok(
     near.silenceTimeoutMs < between.silenceTimeoutMs &&
