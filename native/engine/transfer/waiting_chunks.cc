@@ -2,6 +2,7 @@
 // unacknowledged until other threads have read its pages, or until it times out. Later chunks are
 // written meanwhile, and the pages' versions keep the order.
 #include <algorithm>
+#include <cstring>
 #include <utility>
 
 #include "engine/engine.h"
@@ -14,6 +15,7 @@ namespace {
 
 // More than a correct sender has in flight. It bounds the memory for pages that were read.
 constexpr size_t kWaitingPagesMax = 2 * kRefusablePagesMax;
+constexpr uint64_t kRunPagesMax = 32;
 
 }  // namespace
 
@@ -65,14 +67,29 @@ void PageReceiver::OnWakeup() {
   for (Stream* stream : link_->streams()) stream->AcksDue();
 }
 
+// Neighbouring pages are gathered, because each write into another process is a system call.
 void PageReceiver::WriteStoredPages(Arrival* chunk) {
+  alignas(64) uint8_t run[kRunPagesMax * kPageBytes];
+  uint64_t first = 0, end = 0;
+  const auto write_run = [&] {
+    if (first < end) chunk->admitted += WriteRunIfNewer(chunk->seq, first, end, false, run);
+  };
   for (size_t i = 0; i < chunk->stored.size(); i++) {
     const uint32_t page = chunk->stored[i];
     const uint8_t* bytes = chunk->read == nullptr ? nullptr : chunk->read->Page(i);
-    const PageDigest digest = bytes == nullptr ? kNeverWritten : digester_.Digest(bytes);
-    std::lock_guard<std::mutex> lock(StripeOf(page));
-    chunk->Count(page, WriteRebuiltPage(chunk->seq, page, bytes, digest));
+    if (bytes == nullptr) {
+      std::lock_guard<std::mutex> lock(StripeOf(page));
+      chunk->Count(page, WriteRebuiltPage(chunk->seq, page, nullptr, kNeverWritten));
+      continue;
+    }
+    static_assert(kStripePages % kRunPagesMax == 0, "one lock covers a run");
+    if (page != end || page % kRunPagesMax == 0) {
+      write_run();
+      first = end = page;
+    }
+    std::memcpy(run + (end++ - first) * kPageBytes, bytes, kPageBytes);
   }
+  write_run();
   chunk->read.reset();
 }
 
