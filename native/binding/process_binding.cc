@@ -6,6 +6,7 @@
 
 #include <cerrno>
 #include <cstdint>
+#include <cstdio>
 #include <string>
 
 namespace dwcp {
@@ -21,25 +22,30 @@ struct MapQuery {
 constexpr unsigned long kProcmapQuery = _IOWR('f', 17, MapQuery);
 constexpr uint64_t kShared = 0x08, kCoveringOrNext = 0x10, kFileBacked = 0x20;
 
-// False only if the kernel has gone through all shared mappings, and none is of this inode.
-bool MayShare(int maps, double inode) {
+// False only if the kernel has gone through all shared mappings, and none is of this file.
+bool MayShare(int maps, uint32_t major, uint32_t minor, double inode) {
   for (uint64_t address = 0;;) {
     MapQuery query = {};
     query.size = sizeof query;
     query.flags = kShared | kCoveringOrNext | kFileBacked;
     query.address = address;
     if (ioctl(maps, kProcmapQuery, &query) != 0) return errno != ENOENT;
-    if (static_cast<double>(query.inode) == inode) return true;
+    const bool is_same_device = query.major == major && query.minor == minor;
+    if (is_same_device && static_cast<double>(query.inode) == inode) return true;
     address = query.end;
   }
 }
 
-// JavaScript function mayShareFile(pid, inode).
+// JavaScript function mayShareFile(pid, device, inode).
 Napi::Value MayShareFile(const Napi::CallbackInfo& info) {
   const int pid = info[0].As<Napi::Number>();
-  const double inode = info[1].As<Napi::Number>();
+  const std::string device = info[1].As<Napi::String>();
+  const double inode = info[2].As<Napi::Number>();
+  uint32_t major, minor;
+  if (std::sscanf(device.c_str(), "%x:%x", &major, &minor) != 2)
+    throw Napi::TypeError::New(info.Env(), "a device is written as MAJOR:MINOR");
   const int maps = open(("/proc/" + std::to_string(pid) + "/maps").c_str(), O_RDONLY | O_CLOEXEC);
-  const bool may_share = maps < 0 || MayShare(maps, inode);
+  const bool may_share = maps < 0 || MayShare(maps, major, minor, inode);
   if (maps >= 0) close(maps);
   return Napi::Boolean::New(info.Env(), may_share);
 }

@@ -3,10 +3,10 @@ import { addon } from './addon.ts';
 
 export interface ProcessAddon {
   /**
-   * False only if the process has no shared mapping of a file with this inode number. Far quicker
-   * than reading `/proc/PID/maps`, but always true before Linux 6.11.
+   * False only if the process has no shared mapping of this file. `device` is written as in
+   * `/proc/PID/maps`. Far quicker than reading that, but always true before Linux 6.11.
    */
-  mayShareFile(pid: number, inode: number): boolean;
+  mayShareFile(pid: number, device: string, inode: number): boolean;
 }
 
 export const processes: ProcessAddon = addon;

@@ -167,7 +167,9 @@ const hasQuery = major > 6 || (major === 6 && minor >= 11);
 
 test('an unrelated process is ruled out without reading all its mappings, on Linux 6.11 and later', async (t) => {
   const [one, other] = [await startRamHolder(t, 2, 1), await startRamHolder(t, 1, 1)];
-  const { inode } = other.files[0] ?? assert.fail();
-  assert.equal(processes.mayShareFile(other.pid, inode), true);
-  assert.equal(processes.mayShareFile(one.pid, inode), !hasQuery);
+  const { device, inode } = other.files[0] ?? assert.fail();
+  assert.equal(processes.mayShareFile(other.pid, device, inode), true);
+  assert.equal(processes.mayShareFile(one.pid, device, inode), !hasQuery);
+  // Each VM's RAM has a file system of its own, so their inode numbers are equal.
+  assert.equal(processes.mayShareFile(other.pid, 'fff:ff', inode), !hasQuery);
 });

@@ -107,7 +107,7 @@ async function findOutOfProcessDevice(qmp: QmpClient): Promise<string | null> {
  * inode.
  */
 function mapsAnyRamFile(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unreadable' {
-  if (!files.some(({ inode }) => processes.mayShareFile(pid, inode))) return 'no';
+  if (!files.some(({ device, inode }) => processes.mayShareFile(pid, device, inode))) return 'no';
   try {
     const text = readFileSync(`/proc/${pid}/maps`, 'utf8');
     return files.some(({ device, inode }) => text.includes(` ${device} ${inode} `)) ? 'yes' : 'no';
@@ -129,11 +129,11 @@ async function hiddenWriterReason(
 ): Promise<string | null> {
   // A /proc mounted with hidepid does not even list the processes of other users.
   const isListPartial = !existsSync(`/proc/${INIT_PID}`);
-  if (unreadablePids.length === 0 && !isListPartial) return null;
-  const linkedFile = files.find(({ path }) => statSync(path).nlink > 0);
   // Ignore the init process: some hosts hide it even from root, and it never emulates a VM's
   // device.
   let suspectPids = unreadablePids.filter((each) => each !== INIT_PID);
+  if (suspectPids.length === 0 && !isListPartial) return null;
+  const linkedFile = files.find(({ path }) => statSync(path).nlink > 0);
   if (linkedFile !== undefined && suspectPids.length > 0) {
     await delay(MAPS_REREAD_DELAY_MS);
     suspectPids = suspectPids.filter((each) => mapsAnyRamFile(each, files) !== 'no');
