@@ -15,7 +15,11 @@ const WITHIN_US = 60_000_000;
 const SETTLE_US = 500_000;
 const STREAM = '/run/stream';
 
-export function modelFixture(): Fixture {
+export function modelledHosts(): {
+  world: World;
+  source: LibvirtMachine;
+  destination: LibvirtMachine;
+} {
   const world = new World({ seed: 1, plan: calmPlan, hosts: ['a', 'b'], clients: [] });
   const guestWorld = {
     log: new GuestLog(),
@@ -29,7 +33,11 @@ export function modelFixture(): Fixture {
     const host = world.hostAt(index);
     return new LibvirtMachine(new HostGuests(host, guestWorld, new LocalSockets(host)));
   };
-  const [source, destination] = [machineAt(0), machineAt(1)];
+  return { world, source: machineAt(0), destination: machineAt(1) };
+}
+
+export function modelFixture(): Fixture {
+  const { world, source, destination } = modelledHosts();
   const uuid = '00000000-0000-4000-8000-000000000001';
   return {
     source: hostOf(source),

@@ -9,6 +9,7 @@ import type { Fixture } from './fixture.ts';
 import { begin, FLAGS, Migration } from './migration.ts';
 
 const WAITING = 'paused by migration';
+const [SUSPENDED_EVENT, STOPPED_EVENT] = [3, 5];
 const REFUSED = { code: 'ERR_DWCP_GUEST_STATE' };
 
 export function libvirtBehaviour(fixture: () => Fixture): void {
@@ -32,6 +33,22 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
           await host.killKeepers();
       }
     });
+
+  after(
+    'Prepare',
+    'the pause and the death of the source each cause an event',
+    async (migration, { source, until }) => {
+      const { domain, near } = migration;
+      const events: number[] = [];
+      await migration.ask<void>((done) =>
+        near.watchLifecycle(domain, ({ event }) => events.push(event), done),
+      );
+      await migration.ask(migration.perform);
+      await until(() => events.includes(SUSPENDED_EVENT), 'no event reports the pause');
+      source.signalQemu(domain.name, 'SIGKILL');
+      await until(() => events.includes(STOPPED_EVENT), 'no event reports the death');
+    },
+  );
 
   after(
     'Perform',

@@ -4,6 +4,7 @@ import {
   type DomainId,
   type DomainState,
   type LibvirtConnection,
+  type LifecycleEvent,
   type MigrationPhaseInput,
   type ProcessId,
   type Snapshot,
@@ -213,8 +214,17 @@ export class SimConnection implements LibvirtConnection {
   }
 
   /** The model sends no events, so nothing may depend on one. */
-  watchLifecycle(_listener: unknown, done: Completion<void>): void {
-    this.#call('watch', done, (reply) => reply(DONE));
+  watchLifecycle(
+    id: DomainId,
+    listener: (event: LifecycleEvent) => void,
+    done: Completion<void>,
+  ): void {
+    this.#call('watch', done, (reply) => {
+      this.#client.onEvent = (event) => {
+        if (event.domain.uuid === id.uuid && !this.#isClosed) this.#toAgent(() => listener(event));
+      };
+      reply(DONE);
+    });
   }
 
   startKeeper(label: string, done: Completion<ProcessId>): void {

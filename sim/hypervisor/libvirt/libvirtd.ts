@@ -2,7 +2,7 @@
  * The model of libvirtd 9.0: its domains, their starts, and its own death and restart.
  * `test/libvirt-behaviour/` compares it with a real libvirtd.
  */
-import type { DomainId } from '../../../src/ports/libvirt/daemon.ts';
+import type { DomainId, LifecycleEvent } from '../../../src/ports/libvirt/daemon.ts';
 import { MIGRATION_ID_ELEMENT } from '../../../src/protocols/libvirt/hook.ts';
 import { parseXml, textAt } from '../../../src/protocols/libvirt/xml.ts';
 import { type Completion, outcomeOf, succeeded } from '../../../src/util/errors.ts';
@@ -18,8 +18,10 @@ export interface Client {
   /** `agent`, and the pids of keepers. */
   readonly holders: Set<'agent' | number>;
   readonly onLost: () => void;
+  onEvent?: (event: LifecycleEvent) => void;
 }
 
+const EVENT_NUMBERS = { suspended: 3, resumed: 4, stopped: 5 } as const;
 const STEP_US = [30, 1_500] as const;
 const LAUNCH_US = [2_000, 60_000] as const;
 
@@ -152,7 +154,12 @@ export class SimLibvirtd {
       if (!started.ok) return done(refusal(started.error.message));
       domain.qemu = started.value;
       domain.liveXml = xml;
-      started.value.onDeath = () => domain.exited();
+      started.value.onDeath = () => {
+        domain.exited();
+        this.#announce(domain, 'stopped');
+      };
+      started.value.onRunningChanged = () =>
+        this.#announce(domain, started.value.runs ? 'resumed' : 'suspended');
       then(started.value);
     };
     const migrationId = textAt(parseXml(xml), `metadata/${MIGRATION_ID_ELEMENT}`) ?? null;
@@ -195,6 +202,13 @@ export class SimLibvirtd {
     if (this.status !== 'off') return;
     this.status = 'up';
     for (const domain of this.domains) if (domain.autostart) this.start(domain, () => {});
+  }
+
+  #announce({ id }: SimDomain, kind: keyof typeof EVENT_NUMBERS): void {
+    const event = { domain: id, event: EVENT_NUMBERS[kind], detail: 0 };
+    this.serve(() => {
+      for (const client of this.clients) client.onEvent?.(event);
+    });
   }
 
   #ofThisProcess(work: () => void): () => void {

@@ -57,6 +57,7 @@ export class SimQemu extends GuestProcess {
   /** The same for the libvirtd that manages this QEMU, which also hears of its exit. */
   onManagedStatus: () => void = () => {};
   onDeath: () => void = () => {};
+  onRunningChanged: () => void = () => {};
   readonly #commands: Commands = commandsOf(this);
   /** The run state while the VM does not run. */
   #pausedRunState: RunState;
@@ -104,6 +105,7 @@ export class SimQemu extends GuestProcess {
     if (runs === this.runs) return;
     this.setRunning(runs);
     this.emit(runs ? 'RESUME' : 'STOP');
+    this.onRunningChanged();
     if (runs && this.#isShuttingDown) this.after(this.operationUs, () => this.shutDown());
   }
 

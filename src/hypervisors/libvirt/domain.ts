@@ -1,4 +1,4 @@
-/** One QEMU process of a domain: its signals, its note, and the calls that libvirtd passes to it. */
+/** One QEMU process of a domain: its signals, its record, and the calls that libvirtd passes to it. */
 import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
 import type {
   DomainHost,
@@ -39,6 +39,8 @@ export class Domain implements DomainQemu {
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   #qmpCommandsInFlight = 0;
+  #isWatched = false;
+  #changeCount = 0;
   #isFreezing = false;
   #isDetached = false;
 
@@ -53,6 +55,15 @@ export class Domain implements DomainQemu {
 
   get record(): DomainRecord {
     return this.host.notes.read(this.id.name) ?? this.id;
+  }
+
+  /** Rises with whatever may have changed the domain's state. Null while events could be missed. */
+  get changeCount(): number | null {
+    return this.#isWatched ? this.#changeCount : null;
+  }
+
+  countChange(): void {
+    this.#changeCount += 1;
   }
 
   /** Throws when the disk is full. */
@@ -186,10 +197,21 @@ export class Domain implements DomainQemu {
       this.#connection = outcome.value;
       outcome.value.onClose(() => {
         this.#connection = null;
+        this.#isWatched = false;
       });
       if (this.#isDetached) outcome.value.close();
     }
     for (const done of this.#connectionWaiters.splice(0)) done(outcome);
+    if (outcome.ok) this.#watch(outcome.value);
+  }
+
+  #watch(libvirt: LibvirtConnection): void {
+    const onEvent = (): void => this.countChange();
+    libvirt.watchLifecycle(this.id, onEvent, (watching) => {
+      if (this.#connection !== libvirt) return;
+      this.#isWatched = watching.ok;
+      this.countChange();
+    });
   }
 
   #detachedError(): DwcpError {

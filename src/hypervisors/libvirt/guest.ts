@@ -61,6 +61,8 @@ export class DomainGuest implements Guest {
   readonly #serializedWork: (() => void)[] = [];
   #isMigrating = false;
   #isKilled = false;
+  /** The domain's count at the start of the last `state`, if that found it running. */
+  #changeCountAtLastPoll: number | null = null;
   /** The images are asked for every second, and the XML seldom changes. */
   #cachedImages: { readonly source: string; readonly images: readonly OpenImage[] } | null = null;
   /** Begin's XML at the last `describe`, and the live XML, which also has the backing chains. */
@@ -79,6 +81,15 @@ export class DomainGuest implements Guest {
     this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain }, arrivesDirectly);
     const { description } = this;
     this.#disks = new DomainDisks({ host: host.disks, clock, monitor: domain, pid, description });
+  }
+
+  get isUnchanged(): boolean {
+    const count = this.#changeCountAtLastPoll;
+    return this.#isIdle && count !== null && count === this.#domain.changeCount;
+  }
+
+  get #isIdle(): boolean {
+    return !this.#isMigrating && !this.#isKilled && this.#serializedWork.length === 0;
   }
 
   get memory(): MemoryPath | null {
@@ -102,7 +113,12 @@ export class DomainGuest implements Guest {
   }
 
   state(done: Completion<GuestState>): void {
-    this.#domain.run(this.#state(), done);
+    // Read before asking, so that an event that overtakes the answer is not forgotten.
+    const { changeCount } = this.#domain;
+    this.#domain.run(this.#state(), (state) => {
+      this.#changeCountAtLastPoll = state.ok && state.value === 'running' ? changeCount : null;
+      done(state);
+    });
   }
 
   images(done: Completion<readonly OpenImage[]>): void {
@@ -192,7 +208,7 @@ export class DomainGuest implements Guest {
     const hasLeftoverMigration = isRunning
       ? (outgoing ?? incoming) !== undefined
       : incoming?.hasArrived === true;
-    const isIdle = !this.#isMigrating && !this.#isKilled && this.#serializedWork.length === 0;
+    const isIdle = this.#isIdle;
     if (isIdle && hasLeftoverMigration) this.#runSerialized(this.#takeOver(false), () => {});
     else if (isIdle && isRunning && this.memory === null)
       this.#runSerialized(this.#findDataPath(), () => {});
@@ -221,7 +237,7 @@ export class DomainGuest implements Guest {
     return call((done) => domain.ask((libvirt, next) => libvirt.xml(domain.id, flags, next), done));
   }
 
-  /** Completes or undoes the migration that the note tells of. This host must own the VM. */
+  /** Completes or undoes the migration that the record describes. This host must own the VM. */
   *#takeOver(staysPaused: boolean): Steps<void> {
     const domain = this.#domain;
     const { incoming, outgoing } = domain.record;
@@ -361,6 +377,7 @@ export class DomainGuest implements Guest {
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
     const run = (): void =>
       this.#domain.run(steps, (outcome) => {
+        this.#domain.countChange();
         this.#serializedWork.shift();
         this.#serializedWork[0]?.();
         done(outcome);

@@ -141,7 +141,12 @@ export interface LibvirtConnection {
     done: Completion<void>,
   ): void;
 
-  watchLifecycle(listener: (event: LifecycleEvent) => void, done: Completion<void>): void;
+  /** Reports the domain's pauses, resumes and exit, among other events, until the connection ends. */
+  watchLifecycle(
+    id: DomainId,
+    listener: (event: LifecycleEvent) => void,
+    done: Completion<void>,
+  ): void;
   /**
    * Starts a keeper: a process that only holds this connection open and outlives the agent, so that
    * libvirt's job does too. `DomainHost.process(keeper).kill` ends it, and

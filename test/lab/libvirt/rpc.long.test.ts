@@ -25,10 +25,10 @@ test('the RPC client controls a real domain, and a migration job lasts as long a
     const connect = () => ask<LibvirtConnection>(libvirtDaemon(host.file(SOCKET)).connect);
     const [libvirt, migrating] = [await connect(), await connect()];
     const events: number[] = [];
-    await ask((done) => libvirt.watchLifecycle(({ event }) => events.push(event), done));
     assert.ok((await ask(libvirt.version)) >= 9_000_000);
     assert.equal(await ask((done) => libvirt.lookup('other', done)), null);
     const vm = { name: 'vm1', uuid: await host.virsh('domuuid', 'vm1') };
+    await ask((done) => libvirt.watchLifecycle(vm, ({ event }) => events.push(event), done));
     assert.deepEqual(await ask(libvirt.list), [vm]);
     await ask((done) => libvirt.setAutostart(vm, true, done));
     assert.equal(await ask((done) => libvirt.autostart(vm, done)), true);

@@ -215,8 +215,8 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
         [domain(id), parameters({}), NO_COOKIE, int(flags), int(+isCancelled)],
         ignoreReply,
       ),
-    watchLifecycle: (listener, done) =>
-      ask(done, 'watch', [int(0), optional(null)], (reply) => {
+    watchLifecycle: (id, listener, done) =>
+      ask(done, 'watch', [int(0), optional(domain(id))], (reply) => {
         listeners[reply.int()] = listener;
       }),
     startKeeper(label, done) {

@@ -1,0 +1,54 @@
+/** A running domain needs no polling while libvirtd would report a change. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { domainXml } from '../../sim/hypervisor/libvirt/definition.ts';
+import { Domain, domainReferenceOf } from '../../src/hypervisors/libvirt/domain.ts';
+import { DomainGuest } from '../../src/hypervisors/libvirt/guest.ts';
+import { modelledHosts } from '../libvirt-behaviour/model-fixture.ts';
+
+const ID = { name: 'web', uuid: '00000000-0000-4000-8000-000000000001' };
+
+function quietDomain() {
+  const { world, source } = modelledHosts();
+  const { daemon } = source;
+  const settle = () => world.run(world.nowUs + 200_000);
+  daemon.define(domainXml({ ...ID, pageCount: 24 }));
+  const domain = daemon.domain(ID.name) ?? assert.fail();
+  daemon.start(domain, (started) => assert.ok(started.ok));
+  settle();
+  const host = source.ports();
+  const reference = domainReferenceOf(ID, host.findQemu(ID.name) ?? assert.fail(), 24 * 4096);
+  const guest = new DomainGuest(new Domain(host, reference));
+  const pollTwice = () => {
+    for (let polls = 0; polls < 2; polls += 1) {
+      guest.state(() => {});
+      settle();
+    }
+  };
+  pollTwice();
+  assert.ok(guest.isUnchanged);
+  return { daemon, qemu: domain.qemu ?? assert.fail(), guest, settle, pollTwice };
+}
+
+test('a domain is polled again once it is paused, or its QEMU dies', () => {
+  for (const change of ['pause', 'death']) {
+    const { qemu, guest, settle } = quietDomain();
+    if (change === 'pause') qemu.run('stop');
+    else qemu.kill();
+    settle();
+    assert.ok(!guest.isUnchanged, change);
+  }
+});
+
+test('a domain is polled while libvirtd is down, and watched again after its restart', () => {
+  const { daemon, qemu, guest, settle, pollTwice } = quietDomain();
+  daemon.kill();
+  settle();
+  assert.ok(!guest.isUnchanged);
+  daemon.restart();
+  pollTwice();
+  assert.ok(guest.isUnchanged);
+  qemu.run('stop');
+  settle();
+  assert.ok(!guest.isUnchanged);
+});
