@@ -29,7 +29,7 @@ export interface RaftTiming {
   readonly heartbeatUs: number;
   /** The minimum election timeout. Each actual timeout is random, between this and twice this. */
   readonly electionUs: number;
-  /** A write that takes longer makes a leader step down. */
+  /** A write that takes longer makes a leader step down, unless every quorum includes it. */
   readonly diskStallUs: number;
   /**
    * The heartbeat interval while the log is idle. It applies only if every reachable replica sets

@@ -69,6 +69,15 @@ test('a leader whose disk stalls transfers leadership and steps down', () => {
   assert.ok(network.makesProgress(5 * SECOND));
 });
 
+test('a leader of two voters stays while its disk stalls, because no commit could avoid that disk', () => {
+  const { network, leader } = withLeader({ voters: 2 });
+  network.stalled.add(leader.id);
+  network.propose(leader.id, Uint8Array.of(1));
+  assert.ok(!network.run(SECOND, () => network.leader !== leader));
+  network.stalled.clear();
+  assert.ok(network.makesProgress(5 * SECOND));
+});
+
 test('a leadership transfer reaches its target without waiting for an election timeout', () => {
   const { network, leader } = withLeader();
   const [successor] = followersOf(network, leader);

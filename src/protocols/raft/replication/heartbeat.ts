@@ -23,7 +23,7 @@ export function onHeartbeatTimer(state: ReplicaState): void {
       'no quorum answered within the election timeout',
     );
   }
-  if (state.isDiskStalled) {
+  if (state.isDiskStalled && canOthersCommit(state)) {
     handOverLeadership(state);
     return becomeFollower(state, state.term, null, 'the disk stalled');
   }
@@ -32,6 +32,11 @@ export function onHeartbeatTimer(state: ReplicaState): void {
   armHeartbeat(state);
   // A leader without followers gets no reply that could begin its rest.
   quiesceIfAccepted(state);
+}
+
+/** Otherwise any other leader would wait for this replica's disk too. */
+function canOthersCommit(state: ReplicaState): boolean {
+  return quorumValue(state.configuration, (id) => (id === state.id ? 0 : 1)) === 1;
 }
 
 export function armHeartbeat(state: ReplicaState): void {
