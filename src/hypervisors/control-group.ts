@@ -20,7 +20,7 @@ export function whyVmSharesAgentCgroup(): string | null {
 
 /**
  * Moves a process and its threads out of the agent's cgroup. If that fails the VM still runs, and
- * {@link sharedCgroupReason} gives the reason.
+ * {@link whyVmSharesAgentCgroup} gives the reason.
  */
 export function moveOutOfAgentCgroup(pid: number, done: () => void): void {
   const finish = (problem: string | null): void => {
@@ -107,9 +107,11 @@ function createGuestCgroup(pid: number): string | null {
  * process.
  */
 function removeEmptyCgroups(groups: string): void {
-  for (const name of readdirSync(groups)) {
+  const names = readdirSync(groups);
+  const processNames = new Set(readdirSync('/proc'));
+  for (const name of names) {
     // Skip live processes: they may be about to enter their cgroup.
-    if (!/^\d+$/.test(name) || cgroupPathOf(Number(name)) !== null) continue;
+    if (!/^\d+$/.test(name) || processNames.has(name)) continue;
     try {
       rmdirSync(join(groups, name));
     } catch {

@@ -3,6 +3,7 @@
  * high, because VMs take RAM only on first touch. Trusting it would get a VM OOM-killed.
  */
 import { DwcpError } from '../util/errors.ts';
+import { atOnce, type InterruptibleWork } from '../util/slices.ts';
 import { formatBytes } from '../util/units.ts';
 import {
   memAvailableBytes,
@@ -39,20 +40,27 @@ export function reserveMemory(bytes: number): () => void {
  * host is overcommitted.
  */
 export function freeMemoryBytes(root: string = '/'): number {
-  return memAvailableBytes(root) - reservedBytes - untouchedVmRamBytes(root);
+  return atOnce(measureFreeBytes(root));
+}
+
+function* measureFreeBytes(root: string): InterruptibleWork<number> {
+  return memAvailableBytes(root) - reservedBytes - (yield* untouchedVmRamBytes(root));
 }
 
 /** What the host may still promise to VMs, excluding huge pages, which cannot be overcommitted. */
-function committableBytes({ memoryOvercommit = 1, root = '/' }: MemoryHost): number {
+function* committableBytes({
+  memoryOvercommit = 1,
+  root = '/',
+}: MemoryHost): InterruptibleWork<number> {
   const extraBytes = Math.floor((memoryOvercommit - 1) * smallPagesTotalBytes(root));
-  return Math.max(0, freeMemoryBytes(root) + extraBytes);
+  return Math.max(0, (yield* measureFreeBytes(root)) + extraBytes);
 }
 
 /** What the host may still promise to VMs, including free huge pages. */
-export function committableWithHugeBytes(host: MemoryHost = {}): number {
+export function* committableWithHugeBytes(host: MemoryHost = {}): InterruptibleWork<number> {
   const { root = '/' } = host;
   const freeHugeBytes = readHugePagePools(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
-  return committableBytes(host) + freeHugeBytes;
+  return (yield* committableBytes(host)) + freeHugeBytes;
 }
 
 /** The bytes of a guest's RAM that are not in huge pages. */
@@ -88,7 +96,7 @@ export function memoryShortageError(
     );
   }
   const neededBytes = smallPagesBytes(ram);
-  const freeBytes = committableBytes(host);
+  const freeBytes = atOnce(committableBytes(host));
   if (neededBytes <= freeBytes) return null;
   const overcommitText =
     memoryOvercommit === 1 ? '' : `, with its memoryOvercommit of ${memoryOvercommit}`;

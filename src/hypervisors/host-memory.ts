@@ -5,6 +5,7 @@
  */
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import type { InterruptibleWork } from '../util/slices.ts';
 import { readTextOrEmpty } from './vmm/find-process.ts';
 import { allocatedBytes, type MappedFile, sharedFiles } from './vmm/memory.ts';
 import { ramParts } from './vmm/ram-arguments.ts';
@@ -62,21 +63,26 @@ export function readHugePagePools(root: string): readonly HugePagePool[] {
 /**
  * The memory that this host's VMs are entitled to but have not touched yet, excluding huge pages.
  */
-export function untouchedVmRamBytes(root: string): number {
-  const pids = listDirectory(join(root, 'proc')).map(Number).filter(Number.isInteger);
-  const previousVms = cachedVmsByProcPath;
-  cachedVmsByProcPath = new Map();
-  return pids.reduce((sum, pid) => {
-    const directory = join(root, 'proc', String(pid));
+export function* untouchedVmRamBytes(root: string): InterruptibleWork<number> {
+  const proc = join(root, 'proc');
+  const pids = listDirectory(proc).map(Number).filter(Number.isInteger);
+  const vms = new Map<string, CachedVmProcess>();
+  let untouchedBytes = 0;
+  for (const pid of pids) {
+    yield;
+    const directory = `${proc}/${pid}`;
     const commandLine = readTextOrEmpty(`${directory}/cmdline`);
-    const known = previousVms.get(directory);
+    if (commandLine === '') continue; // Most processes are threads of the kernel.
+    const known = cachedVmsByProcPath.get(directory);
     const vm = known?.commandLine === commandLine ? known : describeVmProcess(commandLine, pid);
-    if (vm.promisedBytes === 0) return sum;
-    cachedVmsByProcPath.set(directory, vm);
+    if (vm.promisedBytes === 0) continue;
+    vms.set(directory, vm);
     // Pages written into a shared RAM file take memory before they appear in the VM's RSS.
     const touchedBytes = Math.max(residentBytes(root, pid), allocatedSharedRamBytes(vm, pid, root));
-    return sum + Math.max(0, vm.promisedBytes - touchedBytes);
-  }, 0);
+    untouchedBytes += Math.max(0, vm.promisedBytes - touchedBytes);
+  }
+  cachedVmsByProcPath = vms;
+  return untouchedBytes;
 }
 
 function describeVmProcess(commandLine: string, pid: number): CachedVmProcess {

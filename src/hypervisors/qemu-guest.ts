@@ -12,6 +12,7 @@ import { completeFromPromise } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
 import type { MemoryHost } from './free-memory.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
+import { awaitOwnLoopTurn } from './own-turn.ts';
 import { identifyProcess } from './process-control.ts';
 import { inlineConfigFiles } from './qemu/config-files.ts';
 import { admitAccount } from './qemu/confinement/admission.ts';
@@ -194,7 +195,10 @@ export function qemuHypervisor(
       completeFromPromise(async () => {
         checkArrivingFiles(host, description);
         await requireNeeds(filesNeededOnArrival(description), 'migration');
-        return requireSameFiles(description, HASH_TIMEOUT_MS.migration);
+        const compared = await requireSameFiles(description, HASH_TIMEOUT_MS.migration);
+        // The check for free memory follows, and looks at every VM of the host.
+        await awaitOwnLoopTurn();
+        return compared;
       }, done),
     checkIncoming: (description, done, mayPostcopy = false) =>
       completeFromPromise(

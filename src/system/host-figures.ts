@@ -3,26 +3,27 @@
  */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, loadavg, release, totalmem } from 'node:os';
+import type { Clock } from '../ports/clock.ts';
 import type { HostFigures } from '../ports/group/host-record.ts';
+import { atOnce, type InterruptibleWork, inSlices } from '../util/slices.ts';
+import { runSteps } from '../util/steps.ts';
+import { systemClock } from './clock.ts';
 
 /** Free memory is cached, because computing it scans all processes of the host. */
-const FREE_MEMORY_CACHE_MS = 10_000;
+const FREE_MEMORY_CACHE_US = 10_000_000;
 
 /**
  * Returns a function that reads the host's current figures. Versions are read only once, because an
  * upgrade replaces the package's files while the old agent still runs.
  */
-export function createHostFiguresReader(freeMemoryBytes: () => number): () => HostFigures {
+export function createHostFiguresReader(
+  freeMemoryBytes: () => InterruptibleWork<number>,
+  clock: Clock = systemClock(),
+): () => HostFigures {
   const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };
   const versions = { dwcp: version, node: process.versions.node, kernel: release() };
-  let cachedFreeMemory = { bytes: 0, untilMs: 0 };
-  const recentFreeBytes = (): number => {
-    const nowMs = performance.now();
-    if (nowMs >= cachedFreeMemory.untilMs)
-      cachedFreeMemory = { bytes: freeMemoryBytes(), untilMs: nowMs + FREE_MEMORY_CACHE_MS };
-    return cachedFreeMemory.bytes;
-  };
+  const recentFreeBytes = refreshedInSlices(freeMemoryBytes, clock);
   return () => ({
     processors: availableParallelism(),
     load: loadavg()[0] ?? 0,
@@ -33,4 +34,24 @@ export function createHostFiguresReader(freeMemoryBytes: () => number): () => Ho
     roomBytes: Math.min(recentFreeBytes(), totalmem()),
     versions,
   });
+}
+
+/** Only the first call waits for the measurement. Later ones get the last that has ended. */
+function refreshedInSlices(measure: () => InterruptibleWork<number>, clock: Clock): () => number {
+  let bytes: number | null = null;
+  let dueAtUs = Number.POSITIVE_INFINITY;
+  const keep = (measuredBytes: number): number => {
+    bytes = measuredBytes;
+    dueAtUs = clock.nowUs() + FREE_MEMORY_CACHE_US;
+    return bytes;
+  };
+  return () => {
+    const lastBytes = bytes ?? keep(atOnce(measure()));
+    if (clock.nowUs() < dueAtUs) return lastBytes;
+    dueAtUs = Number.POSITIVE_INFINITY;
+    runSteps(clock, inSlices(clock, measure()), (measured) => {
+      keep(measured.ok ? measured.value : lastBytes);
+    });
+    return lastBytes;
+  };
 }

@@ -29,6 +29,14 @@ export function* inSlices<T>(clock: Clock, work: InterruptibleWork<T>): Steps<T>
   }
 }
 
+/** For a caller that needs the result before anything else can happen. */
+export function atOnce<T>(work: InterruptibleWork<T>): T {
+  for (;;) {
+    const step = work.next();
+    if (step.done) return step.value;
+  }
+}
+
 /** Maps the items, with a chance to pause after each. */
 export function* mapEach<T, R>(items: Iterable<T>, map: (item: T) => R): InterruptibleWork<R[]> {
   const results: R[] = [];

@@ -1,6 +1,6 @@
 /** The records in a VM's run directory, which a restarted agent needs. */
 
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { SavedSettings } from '../../ports/qemu/guest.ts';
@@ -190,7 +190,10 @@ export class QemuRecords {
   }
 
   find(qmpPath: string, kind: 'guest' | 'released' = 'guest'): RecordedQemu | null {
-    for (const run of this.runs()) {
+    // A QEMU that dwcp started has its socket in its run directory, so that is read first.
+    const socketDirectory = dirname(qmpPath);
+    const rank = (run: RunRecords): number => (run.directory === socketDirectory ? 0 : 1);
+    for (const run of this.runs().toSorted((one, other) => rank(one) - rank(other))) {
       const record = valueIfPresent(run[kind]());
       if (record?.qmpPath === qmpPath) return { run, record };
     }

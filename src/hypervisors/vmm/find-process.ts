@@ -100,7 +100,7 @@ export function readTextOrEmpty(path: string): string {
   }
 }
 
-/** Like {@link textOf}, for a caller that takes an empty string to mean that nothing is there. */
+/** Like {@link readTextOrEmpty}, for a caller that takes an empty string to mean that nothing is there. */
 export function readTextIfPresent(path: string): string {
   return readOrNull(() => readFileSync(path, 'utf8')) ?? '';
 }

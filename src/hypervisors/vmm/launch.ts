@@ -9,6 +9,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { attempt } from '../../util/steps.ts';
 import { moveOutOfAgentCgroup } from '../control-group.ts';
+import { awaitOwnLoopTurn } from '../own-turn.ts';
 import {
   identifyProcess,
   isAlive,
@@ -100,6 +101,7 @@ async function spawnUntilReady(
   start: SpawnParameters,
 ): Promise<ProcessIdentity> {
   const { command, env, runDirectory, workingDirectory, inheritedFds } = start;
+  await awaitOwnLoopTurn();
   const logFd = openSync(join(runDirectory, 'log'), 'w', 0o600);
   const usesExecGate = command.some((arg) => arg.includes('prealloc'));
   const [program = '', ...args] = usesExecGate ? [...EXEC_GATE_COMMAND, ...command] : command;
