@@ -10,6 +10,7 @@ import {
 import type { PlannedMigrationReport } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { PlanTable, searchPlan } from '../../../src/protocols/placement/plans/plan-table.ts';
 import { failed } from '../../../src/util/errors.ts';
+import { atOnce } from '../../../src/util/slices.ts';
 import {
   type CoreFixture,
   type CoreRules,
@@ -148,7 +149,7 @@ export const PLAN_RULES: CoreRules = {
     fixture.expect(!table.run('old', 'ada', cluster, 601_000_000).ok, 'an expired plan runs');
     fixture.expect(!table.run('second', 'ada', plan.cluster, 0).ok, 'two plans evacuate one host');
     fixture.expect(
-      !searchPlan({ ...EVACUATE, subject: SELF }, plan.cluster).ok,
+      !atOnce(searchPlan({ ...EVACUATE, subject: SELF }, plan.cluster)).ok,
       'a host is evacuated while it is filled',
     );
     table.stop('plan');

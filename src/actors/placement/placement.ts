@@ -19,6 +19,7 @@ import {
   searchPlan,
 } from '../../protocols/placement/plans/plan-table.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
+import { type InterruptibleWork, runSlice } from '../../util/slices.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PeerEvent } from '../router.ts';
@@ -46,6 +47,10 @@ interface DraftPlan {
   readonly planned: PlannedSteps;
 }
 
+interface PlanSearch extends Omit<DraftPlan, 'planned'> {
+  readonly work: InterruptibleWork<Outcome<PlannedSteps>>;
+}
+
 /** A request that is answered only after the hosts have reported their current state. */
 type PlacementRequest =
   | ProposeRequest
@@ -66,6 +71,7 @@ export type PlacementActorMessage =
   | PlacementCommand
   | MigrationEnded
   | PlanCheckMessage
+  | ({ readonly type: 'search' } & PlanSearch)
   | ({ readonly type: 'solved' } & DraftPlan)
   /**
    * A plan was written to disk. Starting or stopping a plan is acknowledged only then, so that a
@@ -138,6 +144,8 @@ class PlacementActor {
   /** The requests that wait for the answers of hosts. */
   #waitingRequests: readonly WaitingRequest[] = [];
   #isTicking = false;
+  /** Gives each interrupted search a timer of its own. */
+  #searchTimerCount = 0;
   /** The number of plans being written to disk. No plan starts a migration until this is 0. */
   #pendingPlanWrites = 0;
   /**
@@ -211,6 +219,8 @@ class PlacementActor {
         this.#answerWaiting(context);
         return this.#keepTicking(context);
       }
+      case 'search':
+        return this.#search(event, context);
       case 'solved':
         this.#isSolving = false;
         return this.#check(event, context);
@@ -316,8 +326,10 @@ class PlacementActor {
     const nowUs = context.nowUs();
     // A report from before the question may lack a VM, which an evacuation would leave in silence.
     const queriedAtUs = untilUs - HOST_REPORT_TIMEOUT_US;
-    if (request.type === 'propose')
-      return this.#plan(request, this.#hosts.cluster(nowUs, queriedAtUs), context);
+    if (request.type === 'propose') {
+      const cluster = this.#hosts.cluster(nowUs, queriedAtUs);
+      return this.#search({ request, cluster, work: searchPlan(request.goal, cluster) }, context);
+    }
     const cluster = this.#hosts.cluster(nowUs);
     if (request.type === 'survey') return context.effect(() => request.done(succeeded(cluster)));
     const { planId, operator, done } = request;
@@ -334,10 +346,23 @@ class PlacementActor {
     context.effect(() => this.#planRecords.put(plan, stored));
   }
 
-  #plan(request: ProposeRequest, cluster: Cluster, context: Context): void {
+  #search(search: PlanSearch, context: Context): void {
+    const step = runSlice(context, search.work);
+    if (step.done) return this.#improve(search, step.value, context);
+    this.#searchTimerCount += 1;
+    context.setTimer(`search-${this.#searchTimerCount}`, context.nowUs(), {
+      ...search,
+      type: 'search',
+    });
+  }
+
+  #improve(
+    { request, cluster }: PlanSearch,
+    heuristicPlan: Outcome<PlannedSteps>,
+    context: Context,
+  ): void {
     const { goal, done } = request;
     const { solver } = this.#options;
-    const heuristicPlan = searchPlan(goal, cluster);
     if (!heuristicPlan.ok) return context.effect(() => done(heuristicPlan));
     const task =
       solver && !this.#isSolving && buildExactSolverTask(goal, cluster, heuristicPlan.value);

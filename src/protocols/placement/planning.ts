@@ -6,6 +6,7 @@ import type {
   PlannedMove,
   StayingVm,
 } from '../../ports/placement.ts';
+import { atOnce, type InterruptibleWork } from '../../util/slices.ts';
 import { PlacementChecker } from './checker.ts';
 import { costAfterAssignment, type HostAssignment, orderLegally } from './choices.ts';
 import type { Cluster, MigrationRoute } from './cluster.ts';
@@ -34,17 +35,26 @@ const NON_CONVERGING_DURATION_MS = 1e9;
  * of the responding hosts knows.
  */
 export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
+  return atOnce(planInterruptibly(goal, cluster));
+}
+
+export function* planInterruptibly(
+  goal: PlanGoal,
+  cluster: Cluster,
+): InterruptibleWork<PlannedSteps | null> {
   const { type, subject } = goal;
   const checker = checkerFor(goal, cluster);
   const planner = new Planner(checker, cluster, goal);
+  yield;
   if (type === 'rebalance') planner.rebalance();
   else {
     const index = type === 'place' ? checker.vm(subject) : checker.host(subject);
     if (index === undefined) return null;
     if (type === 'restore') planner.restore(index, cluster.formerVmsOf?.(subject) ?? []);
-    else planner[type](index);
+    else if (type === 'place') planner.place(index);
+    else yield* planner.evacuate(index);
   }
-  return planner.finish();
+  return yield* planner.finish();
 }
 
 /**
@@ -58,7 +68,7 @@ export function planFromAssignments(
 ): PlannedSteps {
   const planner = new Planner(checkerFor(goal, cluster), cluster, goal);
   planner.adoptAssignments(assignments);
-  return planner.finish();
+  return atOnce(planner.finish());
 }
 
 export function checkerFor(goal: PlanGoal, cluster: Cluster): PlacementChecker {
@@ -87,14 +97,17 @@ class Planner {
   }
 
   /** Places the largest VMs first, because small VMs can fill the gaps that remain. */
-  evacuate(from: number): void {
+  *evacuate(from: number): InterruptibleWork<void> {
     const checker = this.#checker;
     const residentVms = this.#vms().filter((vm) => checker.evaluator.hostOf(vm) === from);
     residentVms.sort((one, other) => {
       const [a, b] = [checker.facts(one), checker.facts(other)];
       return b.memoryBytes - a.memoryBytes || b.dirtyBytesPerSec - a.dirtyBytesPerSec;
     });
-    for (const vm of residentVms) if (!this.#hasMoved(vm)) this.#moveAway(vm);
+    for (const vm of residentVms) {
+      if (!this.#hasMoved(vm)) this.#moveAway(vm);
+      yield;
+    }
     if (this.#stayingVms.length === 0) return;
     const migratedVms = new Set(this.#assignments.map(({ vm }) => vm));
     this.#rewind();
@@ -161,7 +174,7 @@ class Planner {
    * Orders the migrations, urgent VMs first. Then come the longest, which minimises the total time,
    * or with a deadline the shortest, which gets the most VMs out in time.
    */
-  finish(): PlannedSteps {
+  *finish(): InterruptibleWork<PlannedSteps> {
     this.#rewind();
     const durationSortSign = this.#goal.withinMs === undefined ? -1 : 1;
     const ranked = this.#assignments
@@ -170,12 +183,14 @@ class Planner {
         return { ...assignment, weight, lengthMs: this.#durationMs(assignment) };
       })
       .sort((a, b) => b.weight - a.weight || durationSortSign * (a.lengthMs - b.lengthMs));
+    yield;
     const routes = (orderLegally(this.#checker, ranked) ?? this.#assignments).map((assignment) => {
       return {
         ...this.#routeOf(assignment),
         memoryBytes: this.#checker.facts(assignment.vm).memoryBytes,
       };
     });
+    yield;
     const estimates = estimateTimetable(routes, this.#cluster, this.#goal);
     return {
       steps: routes.map((route, at) => ({ ...route, estimate: estimates[at] })),

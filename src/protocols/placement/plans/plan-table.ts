@@ -1,9 +1,10 @@
 /** Keeps track of this host's placement plans: those that are proposed, running or have ended. */
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import type { InterruptibleWork } from '../../../util/slices.ts';
 import { unknownVmError } from '../../vms/errors.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
-import { type PlannedSteps, plan as planFor } from '../planning.ts';
+import { type PlannedSteps, planInterruptibly } from '../planning.ts';
 import type { MigrationAttempt, OrderedMigration } from './orders.ts';
 import { isHoldPlan } from './plan-holds.ts';
 import { type PlannedMigrationReport, PlanRun } from './plan-run.ts';
@@ -170,8 +171,11 @@ export class PlanTable {
   }
 }
 
-export function searchPlan(goal: PlanGoal, cluster: Cluster): Outcome<PlannedSteps> {
-  const planned = planFor(goal, cluster);
+export function* searchPlan(
+  goal: PlanGoal,
+  cluster: Cluster,
+): InterruptibleWork<Outcome<PlannedSteps>> {
+  const planned = yield* planInterruptibly(goal, cluster);
   if (planned === null) return failed(unknownSubjectError(goal, cluster));
   const conflictError = conflictingPlanError(goal, cluster);
   return conflictError === null ? succeeded(planned) : failed(conflictError);
