@@ -78,6 +78,7 @@ class Engine {
   };
 
   // Locks the engine while an I/O thread serves one socket. A waiting Guard gets the lock first.
+  // It also suffices for a call from JavaScript that frees nothing that an unlocked thread uses.
   class Turn {
    public:
     explicit Turn(Engine* engine) : engine_(engine) {

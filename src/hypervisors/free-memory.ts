@@ -44,7 +44,9 @@ export function freeMemoryBytes(root: string = '/'): number {
 }
 
 function* measureFreeBytes(root: string): InterruptibleWork<number> {
-  return memAvailableBytes(root) - reservedBytes - (yield* untouchedVmRamBytes(root));
+  // In this order, RAM that a VM touches meanwhile cannot count as free.
+  const untouchedBytes = yield* untouchedVmRamBytes(root);
+  return memAvailableBytes(root) - reservedBytes - untouchedBytes;
 }
 
 /** What the host may still promise to VMs, excluding huge pages, which cannot be overcommitted. */

@@ -213,7 +213,6 @@ export class SimConnection implements LibvirtConnection {
     );
   }
 
-  /** The model sends no events, so nothing may depend on one. */
   watchLifecycle(
     id: DomainId,
     listener: (event: LifecycleEvent) => void,
