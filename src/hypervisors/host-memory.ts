@@ -65,14 +65,12 @@ export function readHugePagePools(root: string): readonly HugePagePool[] {
  */
 export function* untouchedVmRamBytes(root: string): InterruptibleWork<number> {
   const proc = join(root, 'proc');
-  const pids = listDirectory(proc).map(Number).filter(Number.isInteger);
   const vms = new Map<string, CachedVmProcess>();
   let untouchedBytes = 0;
-  for (const pid of pids) {
+  for (const pid of userPids(proc)) {
     yield;
     const directory = `${proc}/${pid}`;
     const commandLine = readTextOrEmpty(`${directory}/cmdline`);
-    if (commandLine === '') continue; // Most processes are threads of the kernel.
     const known = cachedVmsByProcPath.get(directory);
     const vm = known?.commandLine === commandLine ? known : describeVmProcess(commandLine, pid);
     if (vm.promisedBytes === 0) continue;
@@ -83,6 +81,19 @@ export function* untouchedVmRamBytes(root: string): InterruptibleWork<number> {
   }
   cachedVmsByProcPath = vms;
   return untouchedBytes;
+}
+
+/** Most processes are the kernel's threads, of which a large host has thousands. */
+function userPids(proc: string): readonly number[] {
+  // In a container, process 2 is an ordinary one.
+  const seesKernel = readTextOrEmpty(`${proc}/2/comm`) === 'kthreadd\n';
+  const kernelThreads = new Set(
+    seesKernel ? readTextOrEmpty(`${proc}/2/task/2/children`).split(' ') : [],
+  );
+  return listDirectory(proc)
+    .filter((name) => !kernelThreads.has(name))
+    .map(Number)
+    .filter(Number.isInteger);
 }
 
 function describeVmProcess(commandLine: string, pid: number): CachedVmProcess {

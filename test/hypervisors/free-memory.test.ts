@@ -106,6 +106,15 @@ test("a VM's RAM file is looked up in its mappings until found, then cached unti
   assert.equal(untouchedKib(), 512, 'another file has its descriptor');
 });
 
+test("the children of process 2 are skipped only if they are the kernel's threads", () => {
+  const root = host(4, [{ args: ['qemu-system-x86_64', '-m', '1G'], touchedGib: 0 }]);
+  plant(root, 'proc/2/task/2/children', '1 ');
+  plant(root, 'proc/2/comm', 'node\n');
+  assert.equal(freeMemoryBytes(root), 3 * GIB);
+  plant(root, 'proc/2/comm', 'kthreadd\n');
+  assert.equal(freeMemoryBytes(root), 4 * GIB);
+});
+
 test('a VM backed by huge pages does not reduce the free ordinary memory', () => {
   const backend = 'memory-backend-memfd,id=ram,size=8G,share=on,hugetlb=on,hugetlbsize=2M';
   const args = ['qemu-system-x86_64', '-m', '8G', '-object', backend];

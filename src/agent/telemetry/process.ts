@@ -9,11 +9,11 @@ import { gauge } from './gauge.ts';
 const LAG_SAMPLE_INTERVAL_MS = 100;
 const NEVER_MS = 2 ** 31 - 1;
 
-/** Returns a function that ends the sampling. */
+/** Sampling begins with the first scrape. Returns a function that ends it. */
 export function addProcessSeries(registry: Registry): () => void {
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: NEVER_MS });
   const delayHistogram = monitorEventLoopDelay({ resolution: LAG_SAMPLE_INTERVAL_MS });
-  delayHistogram.enable();
+  let hasEnded = false;
   // A sample is the time since the one before, of which only the excess is lag.
   const lagSec = (intervalNs: number): number =>
     delayHistogram.count === 0 ? 0 : Math.max(0, intervalNs / 1e9 - LAG_SAMPLE_INTERVAL_MS / 1e3);
@@ -37,9 +37,14 @@ export function addProcessSeries(registry: Registry): () => void {
       (series) => {
         series.set(read());
         // A scrape collects the series in the order in which they were registered.
-        if (at === statistics.length - 1) delayHistogram.reset();
+        if (at < statistics.length - 1 || hasEnded) return;
+        delayHistogram.reset();
+        delayHistogram.enable();
       },
     );
   }
-  return () => void delayHistogram.disable();
+  return () => {
+    hasEnded = true;
+    delayHistogram.disable();
+  };
 }

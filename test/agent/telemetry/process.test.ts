@@ -12,6 +12,7 @@ test('the event loop lag metric shows a stall, and does not include the sampling
     const series = new RegExp(`^nodejs_eventloop_lag_${figure}_seconds (.+)$`, 'm');
     return Number(series.exec(await registry.metrics())?.[1]);
   };
+  assert.equal(await scrape('max'), 0);
   // The first sample only starts the count, and the last one ends the stall.
   await delay(250);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
