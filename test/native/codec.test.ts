@@ -125,9 +125,11 @@ test('the codec gets cheaper while the link waits for data, and stronger while t
 
 test('a slow, strong codec is used only while enough data is queued to keep the link busy', () => {
   const levelsAt = (wireBytesPerSec: number): number[] =>
-    [300e3, 1.2e6, 4e6].map((bytes) => chooserAt(wireBytesPerSec, 2).next(undefined, bytes).level);
-  assert.deepEqual(levelsAt(25e6), [1, 3, 6]);
-  assert.deepEqual(levelsAt(1e6), [12, 12, 12], 'on a slow wire, every byte counts for more');
+    [0, 300e3, 1.2e6, 4e6].map(
+      (bytes) => chooserAt(wireBytesPerSec, 2).next(undefined, bytes).level,
+    );
+  assert.deepEqual(levelsAt(25e6), [1, 1, 3, 6]);
+  assert.deepEqual(levelsAt(1e6), [12, 12, 12, 12], 'on a slow wire, every byte counts for more');
 });
 
 test('LZ4 gives way to zstd while enough data is queued to keep the link busy', () => {

@@ -64,13 +64,17 @@ onWorld(
     const [a, b] = startBoth(world);
     force(b, 'hybrid');
     world.until(() => streamsOf(a) === 6 && streamsOf(b) === 6);
+    const assertTuned = (chunkBytes: number): void => {
+      for (const node of [a, b]) {
+        const bulk = ups(node).at(-1)?.bulk;
+        assert.equal(bulk?.tuning().chunkBytes, chunkBytes);
+        assert.ok(bulk?.lanes().lanes.every((lane) => lane.congestionControl === 'bbr'));
+      }
+    };
+    assertTuned(1024 * 1024);
     force(b, 'internet');
     world.until(() => modesOf(a, b).every((mode) => mode === 'internet'));
-    for (const node of [a, b]) {
-      const bulk = ups(node).at(-1)?.bulk;
-      assert.equal(bulk?.tuning().chunkBytes, 256 * 1024);
-      assert.ok(bulk?.lanes().lanes.every((lane) => lane.congestionControl === 'bbr'));
-    }
+    assertTuned(256 * 1024);
   },
 );
 
