@@ -31,7 +31,7 @@ void PageQueue::WakeReader() {
 
 bool PageQueue::HasCapacity() {
   std::lock_guard<std::mutex> lock(mutex_);
-  return Await(waiting_buffers_ < waiting_buffers_max_ && waiting_.size() < kWaitingPagesMax &&
+  return Await(waiting_buffers_ < waiting_limit() && waiting_.size() < kWaitingPagesMax &&
                kept_.size() < kKeptBuffersMax);
 }
 
@@ -69,7 +69,7 @@ std::optional<uint64_t> PageQueue::LastSequence() {
 std::optional<PageSet> PageQueue::Take(std::optional<uint64_t> last_sequence) {
   std::lock_guard<std::mutex> lock(mutex_);
   // While the sender is still busy, a small batch may as well grow.
-  if (!last_sequence && waiting_buffers_ < waiting_buffers_max_) return std::nullopt;
+  if (!last_sequence && waiting_buffers_ < waiting_limit()) return std::nullopt;
   if (taken_at_) AdaptWaitingLimit();
   sender_waits_ = waiting_.empty();
   if (sender_waits_) {
@@ -90,9 +90,12 @@ std::optional<PageSet> PageQueue::Take(std::optional<uint64_t> last_sequence) {
 // badly, so the limit follows an average.
 void PageQueue::AdaptWaitingLimit() {
   const auto took = std::chrono::steady_clock::now() - *std::exchange(taken_at_, std::nullopt);
-  buffer_share_ += kShareWeight * (took / kBatchTime / waiting_buffers_max_ - buffer_share_);
+  buffer_share_ += kShareWeight * (took / kBatchTime / waiting_limit() - buffer_share_);
   buffer_share_ = std::clamp(buffer_share_, 0.5 / kWaitingBuffersMax, 2.0);
-  waiting_buffers_max_ = std::clamp<size_t>(1 / buffer_share_, 1, kWaitingBuffersMax);
+}
+
+size_t PageQueue::waiting_limit() const {
+  return std::clamp<size_t>(1 / buffer_share_, 1, kWaitingBuffersMax);
 }
 
 void PageQueue::Acknowledge(size_t batches) {

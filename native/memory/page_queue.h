@@ -56,6 +56,7 @@ class PageQueue {
   bool Await(bool is_met);
   void WakeReader();
   void AdaptWaitingLimit();
+  size_t waiting_limit() const;  // in buffers
 
   const uint64_t page_count_;
   Wakeup reader_wakeup_, sender_wakeup_;
@@ -63,7 +64,7 @@ class PageQueue {
 
   std::mutex mutex_;  // guards the fields below
   std::vector<uint32_t> waiting_;
-  size_t waiting_buffers_ = 0, waiting_buffers_max_ = 1;
+  size_t waiting_buffers_ = 0;
   double buffer_share_ = 1;  // the share of a batch's time that the sender needs for one buffer
   // When the sender took the batch that it is working on.
   std::optional<std::chrono::steady_clock::time_point> taken_at_;

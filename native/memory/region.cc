@@ -9,6 +9,7 @@
 #include <system_error>
 #include <utility>
 
+#include "memory/aligned_mapping.h"
 #include "memory/unmap.h"
 
 namespace dwcp {
@@ -122,16 +123,8 @@ std::shared_ptr<Region> Region::Join(const std::vector<Part>& parts, bool coarse
     size_bytes += part.size_bytes;
   }
   RequireWholePages(size_bytes, 0);
-  // Files of huge pages need aligned addresses, so extra address space is reserved and then
-  // trimmed.
-  void* reserved = mmap(nullptr, size_bytes + kHugestPageBytes, PROT_NONE,
-                        MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-  if (reserved == MAP_FAILED) ThrowErrno(errno, "mmap to reserve address space for the region");
-  const auto from = reinterpret_cast<uint64_t>(reserved);
-  const uint64_t start = (from + kHugestPageBytes - 1) / kHugestPageBytes * kHugestPageBytes;
-  if (start > from) munmap(reserved, start - from);
-  auto* data = reinterpret_cast<uint8_t*>(start);
-  munmap(data + size_bytes, from + kHugestPageBytes - start);
+  uint8_t* data = MapAligned(size_bytes, kHugestPageBytes, PROT_NONE);
+  if (data == nullptr) ThrowErrno(errno, "mmap to reserve address space for the region");
   std::shared_ptr<Region> region(new Region(-1, data, size_bytes));
   region->coarse_ = coarse;
   region->guard_ = std::make_unique<BusGuard>(data, size_bytes);

@@ -5,6 +5,7 @@
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isManagedBySystemd, requestScope } from './systemd-scope.ts';
+import { allPids } from './vmm/find-process.ts';
 
 /** The parent of the VMs' cgroups on a host without systemd, directly under the cgroup v2 root. */
 const GUESTS_CGROUP_NAME = 'dwcp-guests';
@@ -108,10 +109,10 @@ function createGuestCgroup(pid: number): string | null {
  */
 function removeEmptyCgroups(groups: string): void {
   const names = readdirSync(groups);
-  const processNames = new Set(readdirSync('/proc'));
+  const livePids = new Set(allPids());
   for (const name of names) {
     // Skip live processes: they may be about to enter their cgroup.
-    if (!/^\d+$/.test(name) || processNames.has(name)) continue;
+    if (!/^\d+$/.test(name) || livePids.has(Number(name))) continue;
     try {
       rmdirSync(join(groups, name));
     } catch {
