@@ -3,6 +3,7 @@
  * must gain more than it costs to copy the memory, so a balanced cluster is left alone.
  */
 
+import type { InterruptibleWork } from '../../util/slices.ts';
 import type { PlacementChecker } from './checker.ts';
 import type { HostAssignment } from './choices.ts';
 import type { Cluster } from './cluster.ts';
@@ -31,10 +32,10 @@ export function balancedMemoryFraction({ hosts }: Cluster): number {
  * Chooses migrations that balance memory use. As a side effect, the placement in `judge.evaluator`
  * is updated as if they had happened.
  */
-export function balanceMemory(
+export function* balanceMemory(
   checker: PlacementChecker,
   cluster: Cluster,
-): readonly HostAssignment[] {
+): InterruptibleWork<readonly HostAssignment[]> {
   const { evaluator } = checker;
   const vmsByHost: Set<number>[] = cluster.hosts.map(() => new Set());
   for (const vm of evaluator.problem.vms.keys()) vmsByHost[evaluator.hostOf(vm)]?.add(vm);
@@ -48,6 +49,7 @@ export function balanceMemory(
     );
     const fullest = hostsFullestFirst.find((host) => !settledHosts.has(host));
     if (fullest === undefined) break;
+    yield;
     const best = bestMigration(
       checker,
       [...(vmsByHost[fullest] ?? [])],

@@ -46,11 +46,11 @@ export function* planInterruptibly(
   const checker = checkerFor(goal, cluster);
   const planner = new Planner(checker, cluster, goal);
   yield;
-  if (type === 'rebalance') planner.rebalance();
+  if (type === 'rebalance') yield* planner.rebalance();
   else {
     const index = type === 'place' ? checker.vm(subject) : checker.host(subject);
     if (index === undefined) return null;
-    if (type === 'restore') planner.restore(index, cluster.formerVmsOf?.(subject) ?? []);
+    if (type === 'restore') yield* planner.restore(index, cluster.formerVmsOf?.(subject) ?? []);
     else if (type === 'place') planner.place(index);
     else yield* planner.evacuate(index);
   }
@@ -111,11 +111,13 @@ class Planner {
     if (this.#stayingVms.length === 0) return;
     const migratedVms = new Set(this.#assignments.map(({ vm }) => vm));
     this.#rewind();
-    const movable = residentVms.filter(
-      (vm) => migratedVms.has(vm) || this.#bestAssignment(vm) !== undefined,
-    );
+    const movable: number[] = [];
+    for (const vm of residentVms) {
+      if (migratedVms.has(vm) || this.#bestAssignment(vm) !== undefined) movable.push(vm);
+      yield;
+    }
     if (movable.length > migratedVms.size)
-      this.#assignments = searchRepacking(checker, movable) ?? this.#assignments;
+      this.#assignments = (yield* searchRepacking(checker, movable)) ?? this.#assignments;
   }
 
   /** Adopts the given migrations. For an evacuation, also explains why each remaining VM stays. */
@@ -141,7 +143,7 @@ class Planner {
   }
 
   /** Brings those of the named VMs that run elsewhere back to `host`. */
-  restore(host: number, names: readonly string[]): void {
+  *restore(host: number, names: readonly string[]): InterruptibleWork<void> {
     const checker = this.#checker;
     const vmsElsewhere = names
       .flatMap((name) => checker.vm(name) ?? [])
@@ -159,14 +161,19 @@ class Planner {
           { vm: name, refusals, conflict: smallestConflictingRuleSet(refusals) },
         ];
       }
+      yield;
     }
   }
 
   /** Fixes rule violations first, then balances the load. */
-  rebalance(): void {
+  *rebalance(): InterruptibleWork<void> {
     const isMisplaced = (vm: number): boolean => this.#checker.violations(vm).length > 0;
-    for (const vm of this.#vms()) if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#moveAway(vm);
-    this.#assignments = [...this.#assignments, ...balanceMemory(this.#checker, this.#cluster)];
+    for (const vm of this.#vms()) {
+      if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#moveAway(vm);
+      yield;
+    }
+    const balancing = yield* balanceMemory(this.#checker, this.#cluster);
+    this.#assignments = [...this.#assignments, ...balancing];
     this.#stayingVms = this.#stayingVms.filter(({ vm }) => isMisplaced(this.#checker.vm(vm) ?? 0));
   }
 

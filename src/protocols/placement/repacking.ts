@@ -4,26 +4,24 @@
  * VMs.
  */
 import { seededStream } from '../../util/seeded-stream.ts';
+import type { InterruptibleWork } from '../../util/slices.ts';
 import type { PlacementChecker } from './checker.ts';
 import { type HostAssignment, orderLegally } from './choices.ts';
 import { PlacementEvaluator } from './evaluator.ts';
 import { LocalSearch } from './search.ts';
 
-/**
- * The search runs at most `SEARCH_ROUNDS_MAX` times `SEARCH_STEPS_PER_ROUND` steps. That takes tens of milliseconds, and must
- * stay short because it blocks the agent's main thread.
- */
 const SEARCH_ROUNDS_MAX = 20;
+/** A round cannot be interrupted, so it must stay short. */
 const SEARCH_STEPS_PER_ROUND = 2_000;
 
 /**
  * Returns legal migrations that take all VMs in `leavingVms` off their host, or null if none were
  * found. No moves may have been applied to `checker` yet.
  */
-export function searchRepacking(
+export function* searchRepacking(
   checker: PlacementChecker,
   leavingVms: readonly number[],
-): readonly HostAssignment[] | null {
+): InterruptibleWork<readonly HostAssignment[] | null> {
   const { problem } = checker.evaluator;
   const vms = problem.vms.map((vm, at) => {
     if (!leavingVms.includes(at)) return vm;
@@ -42,6 +40,7 @@ export function searchRepacking(
   });
   const search = new LocalSearch(evaluator, seededStream(1), leavingVms);
   for (let round = 0; round < SEARCH_ROUNDS_MAX; round += 1) {
+    yield;
     search.run(SEARCH_STEPS_PER_ROUND);
     const assignments = leavingVms.map((vm) => ({ vm, host: evaluator.hostOf(vm) }));
     if (assignments.some(({ vm, host }) => host === vms[vm]?.host)) continue;
