@@ -5,14 +5,16 @@
 import type { MoveCheck } from '../../ports/migration.ts';
 import type { PlanGoal } from '../../ports/placement.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
-import type { PlannedSteps } from '../../protocols/placement/planning.ts';
+import { type PlannedSteps, planInterruptibly } from '../../protocols/placement/planning.ts';
 import { untrustedPeerProblem } from '../../protocols/placement/plans/orders.ts';
 import {
   type CheckReport,
   type ChecksInput,
   PlanDryRuns,
 } from '../../protocols/placement/plans/plan-checks.ts';
+import { assert } from '../../util/assert.ts';
 import { failed, type Outcome } from '../../util/errors.ts';
+import type { InterruptibleWork } from '../../util/slices.ts';
 import type { ActorContext } from '../host/system.ts';
 import { newMigrationId, randomHex } from '../ids.ts';
 import { tooManyDryRunsError } from '../node/migrations/dry-run.ts';
@@ -37,6 +39,12 @@ interface PlanCheckRun<Q> {
 
 export interface PlanCheckerDependencies<Q, M> extends OrderedMigrationsDependencies {
   readonly send: (peer: string, message: PlacementMessage) => void;
+  /** Runs `work` in slices. */
+  readonly search: <T>(
+    work: InterruptibleWork<T>,
+    context: Context<M>,
+    done: (result: T, context: Context<M>) => void,
+  ) => void;
   readonly propose: (planRequest: Q, planned: PlannedSteps, context: Context<M>) => void;
 }
 
@@ -51,7 +59,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
     this.#dependencies = dependencies;
   }
 
-  /** Ends with a call of `propose`, at the latest when the time is up. */
+  /** Ends with a call of `propose`. Once the time is up, it waits for no more checks. */
   begin(planRequest: Q, cluster: Cluster, planned: PlannedSteps, context: Context<M>): void {
     const id = randomHex(this.#dependencies.random, 8);
     this.#runs.set(id, {
@@ -99,7 +107,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
   }
 
   #step(id: string, input: ChecksInput, context: Context<M>): void {
-    const { self, send, propose } = this.#dependencies;
+    const { self, send, search, propose } = this.#dependencies;
     const run = this.#runs.get(id);
     if (run === undefined) return;
     for (const effect of run.checks.step(input)) {
@@ -107,6 +115,13 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
         this.#runs.delete(id);
         context.cancelTimer(`checks-${id}`);
         return propose(run.planRequest, effect.planned, context);
+      }
+      if (effect.type === 'replan') {
+        const work = planInterruptibly(run.planRequest.goal, effect.cluster);
+        return search(work, context, (planned, now) => {
+          assert(planned !== null, 'the subject of the goal is still known');
+          this.#step(id, { type: 'replanned', planned }, now);
+        });
       }
       const { vm, from, to } = effect.route;
       const order = { id, vm, to, disks: run.planRequest.goal.disks };

@@ -47,10 +47,6 @@ interface DraftPlan {
   readonly planned: PlannedSteps;
 }
 
-interface PlanSearch extends Omit<DraftPlan, 'planned'> {
-  readonly work: InterruptibleWork<Outcome<PlannedSteps>>;
-}
-
 /** A request that is answered only after the hosts have reported their current state. */
 type PlacementRequest =
   | ProposeRequest
@@ -71,7 +67,7 @@ export type PlacementActorMessage =
   | PlacementCommand
   | MigrationEnded
   | PlanCheckMessage
-  | ({ readonly type: 'search' } & PlanSearch)
+  | { readonly type: 'search'; readonly resume: (context: Context) => void }
   | ({ readonly type: 'solved' } & DraftPlan)
   /**
    * A plan was written to disk. Starting or stopping a plan is acknowledged only then, so that a
@@ -183,6 +179,7 @@ class PlacementActor {
     this.#planChecker = new PlanChecker({
       ...options,
       send: (peer, message) => this.#send(peer, message),
+      search: (work, now, done) => this.#search(work, now, done),
       propose: (request, planned, now) => this.#propose(request, planned, now),
     });
     this.#plans = options.plans;
@@ -220,7 +217,7 @@ class PlacementActor {
         return this.#keepTicking(context);
       }
       case 'search':
-        return this.#search(event, context);
+        return event.resume(context);
       case 'solved':
         this.#isSolving = false;
         return this.#check(event, context);
@@ -328,7 +325,9 @@ class PlacementActor {
     const queriedAtUs = untilUs - HOST_REPORT_TIMEOUT_US;
     if (request.type === 'propose') {
       const cluster = this.#hosts.cluster(nowUs, queriedAtUs);
-      return this.#search({ request, cluster, work: searchPlan(request.goal, cluster) }, context);
+      return this.#search(searchPlan(request.goal, cluster), context, (planned, now) =>
+        this.#improve(request, cluster, planned, now),
+      );
     }
     const cluster = this.#hosts.cluster(nowUs);
     if (request.type === 'survey') return context.effect(() => request.done(succeeded(cluster)));
@@ -346,18 +345,23 @@ class PlacementActor {
     context.effect(() => this.#planRecords.put(plan, stored));
   }
 
-  #search(search: PlanSearch, context: Context): void {
-    const step = runSlice(context, search.work);
-    if (step.done) return this.#improve(search, step.value, context);
+  #search<T>(
+    work: InterruptibleWork<T>,
+    context: Context,
+    done: (result: T, context: Context) => void,
+  ): void {
+    const step = runSlice(context, work);
+    if (step.done) return done(step.value, context);
     this.#searchTimerCount += 1;
     context.setTimer(`search-${this.#searchTimerCount}`, context.nowUs(), {
-      ...search,
       type: 'search',
+      resume: (now) => this.#search(work, now, done),
     });
   }
 
   #improve(
-    { request, cluster }: PlanSearch,
+    request: ProposeRequest,
+    cluster: Cluster,
     heuristicPlan: Outcome<PlannedSteps>,
     context: Context,
   ): void {

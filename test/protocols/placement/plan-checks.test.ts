@@ -36,9 +36,13 @@ function checked(
   const checks = new PlanDryRuns(goal, group, plan(goal, group) ?? assert.fail());
   const pending: MigrationRoute[] = [];
   for (let effects = checks.step({ type: 'begin' }); ; ) {
+    while (effects[0]?.type === 'replan') {
+      const planned = plan(goal, effects[0].cluster) ?? assert.fail();
+      effects = checks.step({ type: 'replanned', planned });
+    }
     for (const effect of effects) {
       if (effect.type === 'propose') return effect.planned;
-      pending.push(effect.route);
+      if (effect.type === 'check') pending.push(effect.route);
     }
     assert.ok(pending.length <= CONCURRENT_DRY_RUNS_MAX);
     const [way] = pending.splice(below(pending.length), 1);
@@ -112,4 +116,21 @@ test('the estimate of a migration includes its disks', () => {
   const endMs = (gib: number): number =>
     checked(EVACUATE, hosts(1, ['b']), () => passed(gib, 99)).steps[0]?.estimate?.endMs ?? 0;
   assert.equal(Math.round((endMs(10) - endMs(0)) / 1000), 10);
+});
+
+test('if the time runs out during replanning, the new plan is proposed without more checks', () => {
+  const group = hosts(1, ['b', 'c']);
+  const checks = new PlanDryRuns(EVACUATE, group, plan(EVACUATE, group) ?? assert.fail());
+  const [check] = checks.step({ type: 'begin' });
+  assert.equal(check?.type, 'check');
+  const [replan] = checks.step({ type: 'report', route: check.route, report: REFUSED });
+  assert.equal(replan?.type, 'replan');
+  assert.deepEqual(checks.step({ type: 'timeout' }), []);
+  const planned = plan(EVACUATE, replan.cluster) ?? assert.fail();
+  const [proposal] = checks.step({ type: 'replanned', planned });
+  assert.equal(proposal?.type, 'propose');
+  assert.deepEqual(
+    proposal.planned.steps.map(({ to, problem }) => [to, problem?.code]),
+    [['c', 'ERR_DWCP_TIMEOUT']],
+  );
 });

@@ -12,7 +12,7 @@ import { formatBytes } from '../../../util/units.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { type Cluster, findHostFacts, type MigrationRoute } from '../cluster.ts';
 import { DRY_RUN_RULE_NAME, dryRunRefusal } from '../host-rules.ts';
-import { type PlannedStep, type PlannedSteps, plan } from '../planning.ts';
+import type { PlannedStep, PlannedSteps } from '../planning.ts';
 import { estimateTimetable } from '../schedule/timetable.ts';
 import { TRANSIENT_ERROR_CODES } from './plan-run.ts';
 
@@ -27,15 +27,23 @@ export type CheckReport =
 
 export type ChecksInput =
   | { readonly type: 'begin' | 'timeout' }
+  | { readonly type: 'replanned'; readonly planned: PlannedSteps }
   | { readonly type: 'report'; readonly route: MigrationRoute; readonly report: CheckReport };
 
 export type ChecksEffect =
   | { readonly type: 'check'; readonly route: MigrationRoute }
+  /** Asks for a plan with the same goal in this cluster. The answer is `replanned`. */
+  | { readonly type: 'replan'; readonly cluster: Cluster }
   | { readonly type: 'propose'; readonly planned: PlannedSteps };
 
-type Phase = 'new' | 'checking' | 'ended';
+type Phase = 'new' | 'checking' | 'replanning' | 'ended';
 
-const TRANSITIONS: Transitions<Phase> = { new: ['checking'], checking: ['ended'], ended: [] };
+const TRANSITIONS: Transitions<Phase> = {
+  new: ['checking'],
+  checking: ['replanning', 'ended'],
+  replanning: ['checking'],
+  ended: [],
+};
 
 /** Each check starts a QEMU. More at once starve the agent of a small host, which costs an election. */
 export const CONCURRENT_DRY_RUNS_MAX = 3;
@@ -45,6 +53,7 @@ export class PlanDryRuns {
   readonly #goal: PlanGoal;
   readonly #cluster: Cluster;
   #planned: PlannedSteps;
+  #hasTimedOut = false;
   readonly #pendingRouteKeys = new Set<string>();
   readonly #reportByRoute = new Map<string, CheckReport>();
   /** For each VM, the hosts that are ruled out, with the reasons. */
@@ -57,16 +66,20 @@ export class PlanDryRuns {
   }
 
   step(input: ChecksInput): readonly ChecksEffect[] {
-    if (input.type === 'begin') this.#phases.enter('checking');
+    if (input.type === 'timeout') this.#hasTimedOut = true;
+    if (input.type === 'replanned') this.#planned = input.planned;
+    if (input.type === 'begin' || input.type === 'replanned') this.#phases.enter('checking');
     if (!this.#phases.is('checking')) return [];
     if (input.type === 'report') {
       if (!this.#pendingRouteKeys.delete(routeKeyOf(input.route))) return [];
       this.#reportByRoute.set(routeKeyOf(input.route), input.report);
     }
-    do {
-      const checks = input.type === 'timeout' ? null : this.#nextChecks();
-      if (checks !== null) return checks;
-    } while (this.#tryReplan());
+    const checks = this.#hasTimedOut ? null : this.#nextChecks();
+    if (checks !== null) return checks;
+    if (this.#ruleOutRefused()) {
+      this.#phases.enter('replanning');
+      return [{ type: 'replan', cluster: this.#clusterWithCheckResults() }];
+    }
     this.#phases.enter('ended');
     return [{ type: 'propose', planned: this.#result() }];
   }
@@ -89,8 +102,8 @@ export class PlanDryRuns {
       });
   }
 
-  /** Rules out the migrations that cannot be, and plans without them. False if there are none. */
-  #tryReplan(): boolean {
+  /** Rules out the migrations of the plan that were refused. False if there are none. */
+  #ruleOutRefused(): boolean {
     const diskBytesByHost = new Map<string, number>();
     let isChanged = false;
     for (const route of this.#planned.steps) {
@@ -101,11 +114,7 @@ export class PlanDryRuns {
       this.#refusedHostsByVm.set(route.vm, hosts.set(route.to, reason));
       isChanged = true;
     }
-    if (!isChanged) return false;
-    const planned = plan(this.#goal, this.#clusterWithCheckResults());
-    assert(planned !== null, 'the subject of the goal is still known');
-    this.#planned = planned;
-    return true;
+    return isChanged;
   }
 
   /** `diskBytesByHost` has each host's disk space that earlier migrations of the plan take. */
