@@ -1,5 +1,17 @@
 /** The disks that a definition writes to. Every start compares those of all running VMs. */
 
+import {
+  configuredNodes,
+  nodeSettings,
+  reachableNodes,
+} from '../../hypervisors/qemu/launch/block-nodes.ts';
+import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
+import {
+  type CommandOption,
+  readCommandLine,
+  Settings,
+  writeCommandLine,
+} from '../../hypervisors/vmm/command-line.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
@@ -24,8 +36,7 @@ export function writtenDisksOfSpec(spec: StoredSpec): readonly WritableDisk[] {
 function readDisks(spec: StoredSpec): readonly WritableDisk[] {
   if (spec.kind === 'libvirt') return domainContentsOf(spec)?.disks ?? [];
   if (spec.kind === 'memory' || spec.args.some((arg) => /^--?snapshot$/.test(arg))) return [];
-  // A device has this option, and can reach its file through any graph of nodes. So it counts for all.
-  const isShareable = spec.args.some((arg) => SHARED_DISK_PATTERN.test(arg));
+  const shareableFiles = shareableImagesOf(spec.args).map(imageFile);
   const sharedFiles = spec.sharedDisks.map(imageFile);
   const argsWithReadOnlySnapshots = spec.args.map((arg) =>
     TEMPORARY_OVERLAY_PATTERN.test(arg) ? `${arg},readonly=on` : arg,
@@ -34,6 +45,30 @@ function readDisks(spec: StoredSpec): readonly WritableDisk[] {
     .map(imageFile)
     .flatMap((file) => {
       const location = diskLocationOf(file, sharedFiles.includes(file));
-      return location === null ? [] : { ...location, isShareable };
+      return location === null ? [] : { ...location, isShareable: shareableFiles.includes(file) };
     });
+}
+
+/** The images for which QEMU is told to allow other writers. */
+function shareableImagesOf(args: readonly string[]): readonly string[] {
+  const options = readCommandLine(args);
+  const affectedOptions = options
+    .filter(({ value }) => SHARED_DISK_PATTERN.test(value ?? ''))
+    .flatMap((option) => diskOptionsAffectedBy(option, options));
+  return writableImagesOf(writeCommandLine(affectedOptions));
+}
+
+function diskOptionsAffectedBy(
+  option: CommandOption,
+  options: readonly CommandOption[],
+): readonly CommandOption[] {
+  if ((driveSettings(option) ?? nodeSettings(option)) !== null) return [option];
+  const drive = Settings.read(option.value ?? '', 'driver').get('drive');
+  // Such as `-global`, which names no disk.
+  if (drive === null) return options;
+  const names = new Set([drive, ...reachableNodes(drive, configuredNodes(options))]);
+  return options.filter((each) => {
+    const settings = driveSettings(each) ?? nodeSettings(each);
+    return ['id', 'node-name'].some((key) => names.has(settings?.get(key) ?? ''));
+  });
 }

@@ -55,6 +55,25 @@ test('a disk may have two writers only if both VMs declare it shared', () => {
   assert.ok(isRefused(domain(block()), shareable));
 });
 
+test('allowing other writers on one disk of a VM does not allow them on its other disks', () => {
+  const shareable = domain(block('<shareable/>'));
+  const device = '-device scsi-hd,drive=d,share-rw=on';
+  const ways = [
+    (file: string) => `-drive file=${file},file.locking=off`,
+    (file: string) => `-drive file=${file},id=d,if=none ${device}`,
+    (file: string) =>
+      `-blockdev host_device,node-name=f,filename=${file} -blockdev raw,node-name=d,file=f ${device}`,
+  ];
+  for (const share of ways) {
+    const spec = (own: string, shared: string) => ({
+      ...qemu(own, ...share(shared).split(' ')),
+      sharedDisks: [own, shared],
+    });
+    assert.ok(isRefused(spec(LUN, '/dev/san/2'), shareable), share(LUN));
+    assert.ok(!isRefused(spec('/dev/san/2', LUN), shareable), share(LUN));
+  }
+});
+
 test('read-only users of a disk, and different disks with the same name, do not prevent a start', () => {
   assert.ok(!isRefused(domain(block()), domain(block('<readonly/>'))));
   for (const option of ['snapshot=on', 'snapshot=yes', 'readonly', 'readonly=yes'])
