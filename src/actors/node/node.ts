@@ -85,7 +85,7 @@ export class NodeState {
       begin: (command, callerContext) => this.#operations.begin(command, callerContext),
     });
     this.#queue = queue;
-    this.#heldMigrations = new HeldMigrations(options.id, guests, sessions, queue);
+    this.#heldMigrations = new HeldMigrations(options.id, sessions, queue);
     this.#operations = new OperatorCommands({
       options,
       queue,
@@ -213,7 +213,7 @@ export class NodeState {
       case 'guestExited':
         this.#guests.receive(message, context);
         this.#claims.guestExited(message.guest.reference.name);
-        return this.#heldMigrations.guestExited(message.guest.reference.name);
+        return this.#operations.cancelIfExited(message.guest.reference.name);
       case 'guestRecorded':
       case 'released':
       case 'recordRemoved':

@@ -1,4 +1,5 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
+
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHoldsError } from '../../protocols/migration/unholdable.ts';
@@ -9,6 +10,7 @@ import {
   describeForMigration,
   firstRoundBytesOf,
 } from '../migration/parameters.ts';
+import { sourceGoneError } from '../migration/session-errors.ts';
 import { tooLateToCancelError } from '../migration/shell.ts';
 import type { BandwidthTable } from './bandwidth.ts';
 import type { GuestTable } from './guests.ts';
@@ -154,6 +156,17 @@ export class OperatorCommands {
       return { type: 'released', guest, outcome, done };
     });
     context.effect(() => guest.kill(killed));
+  }
+
+  /**
+   * A migration that waits for its destination or its link would not notice the exit, and would
+   * keep the VM from restarting.
+   */
+  cancelIfExited(name: string): void {
+    const { guests, sessions } = this.#dependencies;
+    if (!guests.get(name)?.hasExited) return;
+    const reason = sourceGoneError(name);
+    sessions.sourceOf(name)?.ref.tell({ type: 'cancel', reason, done: () => {} });
   }
 
   resumeGuest(name: string, context: NodeContext): void {

@@ -105,6 +105,21 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
+  it('abort a migration and free the name if the VM exits before the destination answers', async () => {
+    const { log, a, b, link } = await pairWithGuest();
+    link.drop('prepareRequest');
+    const migration = migrate(a, { to: 'b' });
+    await until(() => Boolean(log.get('vm')?.migration), 'the migration has begun');
+    for (const copy of a.hypervisor.copies.values())
+      copy.exitListener?.(new DwcpError('ERR_DWCP_GUEST_FAILED', 'killed'));
+    await assert.rejects(migration, {
+      code: 'ERR_DWCP_GUEST_FAILED',
+      hint: /^(?!.*keeps running)/,
+    });
+    await until(() => log.get('vm') === null, 'the VM has no owner');
+    await stop(a, b);
+  });
+
   it('refuse a new migration while 256 aborted migrations are waiting for a quorum', async () => {
     const { log, a, b } = await pairWithGuest();
     log.hasQuorum = false;

@@ -23,6 +23,7 @@ export interface SimulatedCopy {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   state: GuestState | 'killed';
+  exitListener?: Parameters<Guest['onExit']>[0];
 }
 
 export interface SimulatedHypervisorOptions {
@@ -114,7 +115,9 @@ export class SimulatedHypervisor implements Hypervisor {
     return {
       reference: copy.reference,
       description: copy.description,
-      onExit: () => {},
+      onExit: (listener) => {
+        copy.exitListener = listener;
+      },
       state: (done) => this.#answer(done, copy.state === 'killed' ? 'paused' : copy.state),
       workload: (done) => this.#answer(done, null),
       preflight: (_options, done) => this.#answer(done, undefined),

@@ -3,8 +3,6 @@
  * stands in the way of a stop or a failover.
  */
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { sourceGoneError } from '../../migration/session-errors.ts';
-import type { GuestTable } from '../guests.ts';
 import type { NodeContext, ReadyStopOrRelease } from '../messages.ts';
 import type { MigrationQueue } from './queue.ts';
 import type { MigrationSession, SessionTable } from './sessions.ts';
@@ -15,14 +13,12 @@ const CANCEL_TIMEOUT_US = 2_000_000;
 
 export class HeldMigrations {
   readonly #self: string;
-  readonly #guests: GuestTable;
   readonly #sessions: SessionTable;
   readonly #queue: MigrationQueue;
   #timerSerial = 0;
 
-  constructor(self: string, guests: GuestTable, sessions: SessionTable, queue: MigrationQueue) {
+  constructor(self: string, sessions: SessionTable, queue: MigrationQueue) {
     this.#self = self;
-    this.#guests = guests;
     this.#sessions = sessions;
     this.#queue = queue;
   }
@@ -60,13 +56,6 @@ export class HeldMigrations {
       untilUs,
     });
     return true;
-  }
-
-  /** Without this, a hold whose link is down would keep the VM's name for up to an hour. */
-  guestExited(guestName: string): void {
-    const session = this.#sessions.sourceOf(guestName);
-    const isGone = this.#guests.get(guestName)?.hasExited === true;
-    if (isGone && session?.holdStage?.() === 'copying') cancel(session, sourceGoneError(guestName));
   }
 
   /** Frees the names and the memory that the held copies of a dead host's VMs take here. */

@@ -14,6 +14,9 @@ import type { SourceState } from './state.ts';
 export function cancelMigration(state: SourceState, reason?: DwcpError): void {
   const what = `the migration of "${state.options.terms.guestName}" was cancelled`;
   abortUnlessIrreversible(state, reason ?? new DwcpError('ERR_DWCP_CANCELLED', what));
+  // The VM's process has exited, so the error must not say that it keeps running.
+  if (reason?.code === 'ERR_DWCP_GUEST_FAILED' && state.pendingAbort !== null)
+    state.failure = state.pendingAbort;
 }
 
 /**
