@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
+import { type AddressInfo, createConnection, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
@@ -211,6 +213,28 @@ test('TLS fails for a client certificate from another CA, and for an agent with 
     asked(operator, (client) => client.status(), 'c'),
     { code: 'ERR_DWCP_PEER_UNREACHABLE', message: /^no agent answers at .*[^: ]$/s },
   );
+});
+
+test('a command whose connection breaks says that it may still take effect', async (context) => {
+  const sockets: Socket[] = [];
+  const proxy = createServer((near) => {
+    const far = createConnection(service.port, '127.0.0.1');
+    sockets.push(near, far);
+    near.pipe(far).pipe(near);
+  });
+  await once(proxy.listen(0, '127.0.0.1'), 'listening');
+  context.after(() => proxy.close());
+  context.mock.method(node, 'guests', () => {
+    for (const socket of sockets) socket.destroy();
+    return [];
+  });
+  const address = { host: '127.0.0.1', port: (proxy.address() as AddressInfo).port };
+  const client = new AdminClient({ address, identity: operator, expectedNode: 'a' });
+  context.after(() => client.close());
+  await assert.rejects(client.guests(), {
+    code: 'ERR_DWCP_PEER_UNREACHABLE',
+    hint: /may still take effect/,
+  });
 });
 
 test('a reloaded certificate is presented to new clients, and existing clients keep working', async () => {

@@ -10,6 +10,8 @@ const ERROR_METADATA_KEY = 'dwcp-error-bin';
 const DETAILS_BYTES_MAX = 2 * 1024;
 const MESSAGE_BYTES_MAX = 32 * 1024;
 const HINT_BYTES_MAX = 8 * 1024;
+const OUTCOME_UNKNOWN_HINT =
+  'The command may still take effect. Check "dwcp status" and the log of that agent before you repeat it.';
 
 export interface GrpcFailure {
   readonly code: status;
@@ -73,18 +75,19 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
   if (error.code === status.UNAVAILABLE) {
     // gRPC appends "Resolution note:" even when the note is empty.
     const details = error.details.replace(/ Resolution note: *$/, '');
+    const wasConnected = /^(?:Connection dropped|read ECONNRESET)/.test(details);
+    const hint = wasConnected
+      ? OUTCOME_UNKNOWN_HINT
+      : 'Start it with "dwcp agent --config FILE", or pass its address with --agent HOST:PORT.';
     return new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',
       `no agent answers at ${address}: ${details}`,
-      {
-        hint: 'Start it with "dwcp agent --config FILE", or pass its address with --agent HOST:PORT.',
-        cause: error,
-      },
+      { hint, cause: error },
     );
   }
   if (error.code === status.DEADLINE_EXCEEDED) {
     return new DwcpError('ERR_DWCP_TIMEOUT', `the agent at ${address} did not answer in time`, {
-      hint: 'The command may still take effect. Check "dwcp status" and the log of that agent before you repeat it.',
+      hint: OUTCOME_UNKNOWN_HINT,
       cause: error,
     });
   }
