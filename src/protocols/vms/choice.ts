@@ -1,10 +1,16 @@
 /** Whether a VM may start at all, and on which host. */
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { type Cluster, findHostFacts, hostOfVm, type VmFacts } from '../placement/cluster.ts';
+import {
+  type Cluster,
+  findHostFacts,
+  type HostFacts,
+  hostOfVm,
+  type VmFacts,
+} from '../placement/cluster.ts';
 import { smallestConflictingRuleSet } from '../placement/conflict.ts';
 import { rankHostsForStart } from '../placement/verdicts.ts';
-import { hostDrainedError, hostShuttingDownError } from './errors.ts';
+import { hostDrainedError, hostShuttingDownError, VM_STARTING_REASON } from './errors.ts';
 import type { HostKnowledge } from './procedure.ts';
 
 export interface HostPreference {
@@ -25,7 +31,9 @@ export function secondCopyRefusal(
 ): DwcpError | null {
   const runningHost = hostOfVm(cluster, vm);
   if (runningHost !== undefined) {
-    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${runningHost.name}" already`, {
+    const state = isStartingOn(runningHost, vm) ? 'is starting' : 'runs';
+    const what = `"${vm}" ${state} on "${runningHost.name}" already`;
+    return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: `To move it, use dwcp migrate. To stop it: dwcp vm stop ${shellQuote(vm)}`,
     });
   }
@@ -34,6 +42,10 @@ export function secondCopyRefusal(
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `Make sure that ${owner} is off, and then: dwcp vm claim ${shellQuote(vm)} --host-is-fenced --from ${owner}`,
   });
+}
+
+export function isStartingOn({ vms }: HostFacts, vm: string): boolean {
+  return vms.some(({ name, held }) => name === vm && held === VM_STARTING_REASON);
 }
 
 /**

@@ -7,13 +7,12 @@ import type { StopOptions, VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { secondCopyRefusal } from './choice.ts';
+import { isStartingOn, secondCopyRefusal } from './choice.ts';
 import {
   APPLY_TIMEOUT_MS,
   notConfirmedError,
   stillStartingError,
   unknownVmError,
-  VM_STARTING_REASON,
 } from './errors.ts';
 import {
   type HostKnowledge,
@@ -68,9 +67,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
         return this.#mayBePreparing() ? this.#search() : this.#begin();
       case 'searching': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        const starter = input.cluster.hosts.find(({ vms }) =>
-          vms.some(({ name, held }) => name === vm && held === VM_STARTING_REASON),
-        );
+        const starter = input.cluster.hosts.find((each) => isStartingOn(each, vm));
         return starter ? this.fail(stillStartingError(vm, starter.name)) : this.#begin();
       }
       case 'surveying': {
