@@ -6,7 +6,8 @@ export interface ClusterVm {
   readonly name: string;
   /**
    * As on the VM's host, or `migrating`, or `stopped`. It is `unreachable` if that host is down or
-   * cut off, and `unknown` if it gave no answer. In both cases the VM may still run.
+   * cut off, and `unknown` if it gave no answer or has lost track of the VM. In both cases the VM
+   * may still run.
    */
   readonly state: GuestStatus['state'] | 'migrating' | 'stopped' | 'unreachable' | 'unknown';
   /** The VM's owner. Null if it has none. */
@@ -74,7 +75,8 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
   const stateOf = (owner: VmOwner, guest: GuestStatus | undefined): ClusterVm['state'] => {
     if (downHosts.has(owner.owner)) return 'unreachable';
     if (owner.movingTo !== null && guest?.state !== 'outcomeUnknown') return 'migrating';
-    return guest?.state ?? (guestsByHost.has(owner.owner) ? 'stopped' : 'unknown');
+    if (guest !== undefined) return guest.state;
+    return guestsByHost.has(owner.owner) && !node.mayStillRun?.(owner.vm) ? 'stopped' : 'unknown';
   };
   const waitReasonsByVm = new Map(
     node.waitingVms?.().map(({ vm, waitsFor }) => [vm, { waitsFor }]),

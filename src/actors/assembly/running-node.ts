@@ -39,7 +39,11 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { missedRecovery } from '../../protocols/recovery/record.ts';
-import { unfinishedStopWarnings, vmsAwaitingRestart } from '../../protocols/vms/restart/wanted.ts';
+import {
+  mayStillRun,
+  unfinishedStopWarnings,
+  vmsAwaitingRestart,
+} from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { type CallOptions, type CallWatcher, PendingCalls } from '../../util/open-calls.ts';
@@ -223,6 +227,10 @@ export class RunningNode implements DwcpNode {
   waitingVms(): readonly WaitingVm[] {
     const { vms, view, log } = this.#node;
     return log.hasCaughtUp ? vmsAwaitingRestart(vms.knowledge, view.restartObstacles) : [];
+  }
+
+  mayStillRun(vm: string): boolean {
+    return mayStillRun(vm, this.#node.vms.knowledge);
   }
 
   hostProblems(): readonly string[] {

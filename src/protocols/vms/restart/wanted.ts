@@ -5,6 +5,7 @@ import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { WaitingVm } from '../../../ports/vms.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { isRunEndCurrent, supersedesRunEnd } from '../../ownership/wanted.ts';
+import { isEpochFromRecovery } from '../../recovery/record.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
 /** After any other ending, only autostart starts the VM again, at its host's next boot. */
@@ -34,6 +35,20 @@ export function isStopping(vm: string, { log }: HostKnowledge): boolean {
   const end = log().wantedStates.ends.get(vm);
   const entry = log().get(vm);
   return end?.ending === 'stopped' && (end.epoch === entry?.epoch || entry?.by.type === 'claimed');
+}
+
+/**
+ * Whether the log leaves open that the VM has a process on its owner. That the owner lists none
+ * proves nothing, because its data directory may have been emptied.
+ */
+export function mayStillRun(vm: string, knowledge: HostKnowledge): boolean {
+  const entry = knowledge.log().get(vm);
+  if (entry === null) return false;
+  const end = lastRunEnd(vm, knowledge);
+  // `stopped` says only that the guest was asked to.
+  if (end?.epoch === entry.epoch && end.ending !== 'stopped') return false;
+  const hasRun = knowledge.log().histories.get(vm)?.ranEpoch === entry.epoch;
+  return hasRun || isEpochFromRecovery(entry);
 }
 
 export function endedVms({ log, unloggedRunEnds }: HostKnowledge): readonly string[] {

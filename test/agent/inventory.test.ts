@@ -1,0 +1,40 @@
+/** The state in `vm list --all` of a VM that its owner answers for, but does not list. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { clusterVms } from '../../src/agent/inventory.ts';
+import { RECOVERY_OPERATOR } from '../../src/protocols/recovery/record.ts';
+import { mayStillRun } from '../../src/protocols/vms/restart/wanted.ts';
+import { Scene } from '../protocols/vms/scene.ts';
+import { FakeNode } from './fake-node.ts';
+
+function ranOnB(): Scene {
+  const scene = new Scene();
+  scene.log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) });
+  assert.ok(scene.log.apply({ type: 'ran', vm: 'v', host: 'b', epoch: 1, images: [] }).ok);
+  return scene;
+}
+
+function listedState({ log, known }: Scene) {
+  const node = Object.assign(new FakeNode(), {
+    ownerList: log.list().map((entry) => ({ ...entry, movingTo: null })),
+    mayStillRun: (vm: string) => mayStillRun(vm, known),
+  });
+  const vms = clusterVms(node, { guests: new Map([['b', []]]), defined: [] });
+  return vms.find(({ name }) => name === 'v')?.state;
+}
+
+test('a VM that its owner does not list is stopped only once its run is known to have ended', () => {
+  const scene = ranOnB();
+  assert.equal(listedState(scene), 'unknown');
+  scene.pendingEnds.set('v', { host: 'b', epoch: 1, ending: 'hostDown', bootId: null });
+  assert.equal(listedState(scene), 'stopped');
+});
+
+test('a VM that was claimed from a fenced host is stopped, but one that a recovery left may run', () => {
+  const states = ['operator', RECOVERY_OPERATOR].map((operator) => {
+    const scene = ranOnB();
+    assert.ok(scene.log.apply({ type: 'claim', vm: 'v', epoch: 1, host: 'a', operator }).ok);
+    return listedState(scene);
+  });
+  assert.deepEqual(states, ['stopped', 'unknown']);
+});
