@@ -142,11 +142,11 @@ export class AdminClient {
   }
 
   async joinGroup(address: HostPort): Promise<readonly GroupMember[]> {
-    return membersFromWire(await this.call('joinGroup', address));
+    return membersFromWire(await this.#callSlow('joinGroup', address));
   }
 
   async changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
-    return membersFromWire(await this.call('changeGroup', change));
+    return membersFromWire(await this.#callSlow('changeGroup', change));
   }
 
   async startGuest(kind: string, name: string, options: object): Promise<GuestStatus> {

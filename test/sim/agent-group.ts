@@ -7,7 +7,7 @@ import type { SimHost } from '../../sim/world/host.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { ChangesMessage } from '../../src/actors/consensus/changes.ts';
 import type { GroupChange, GroupMember } from '../../src/api.ts';
-import type { OwnershipAnswer } from '../../src/ports/ownership/types.ts';
+import type { OwnershipAnswer, OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import type { Completion, Outcome } from '../../src/util/errors.ts';
 
 const SECOND_US = 1_000_000;
@@ -50,14 +50,18 @@ export class Group {
 
   /** Registers a VM for the host. This succeeds only if the cluster has a quorum. */
   adopts(name: string, vm: string): void {
+    this.commits(name, { type: 'register', vm, host: name });
+    assert.equal(this.node(name).ownership.get(vm)?.owner, name);
+  }
+
+  commits(name: string, command: OwnershipCommand): void {
     let answer: Outcome<OwnershipAnswer> | null = null;
-    const { ownership } = this.node(name);
-    ownership.propose({ type: 'register', vm, host: name }, 20_000, (outcome) => {
+    this.node(name).ownership.propose(command, 20_000, (outcome) => {
       answer = outcome;
     });
-    this.until(() => answer !== null, `${name} owns ${vm}`);
-    assert.equal((answer as Outcome<OwnershipAnswer> | null)?.ok, true, `${name} owns ${vm}`);
-    assert.equal(ownership.get(vm)?.owner, name);
+    const what = `${name} commits ${command.type}`;
+    this.until(() => answer !== null, what);
+    assert.equal((answer as Outcome<OwnershipAnswer> | null)?.ok, true, what);
   }
 
   votes(name: string): string {

@@ -21,6 +21,27 @@ describe('a running cluster whose membership changes', () => {
     );
   });
 
+  it('waits for a new host and a new voter while a large state crosses a slow link', () => {
+    const group = new Group(['a', 'x'], ['a'], ['x']);
+    group.until(
+      () =>
+        group.runs('x') &&
+        group.runs('a') &&
+        Boolean(group.node('a').ownership.group().cluster?.identity),
+      'a has founded the cluster',
+    );
+    const text = 'x'.repeat(15_000);
+    for (let at = 0; at < 500; at += 1)
+      group.commits('a', { type: 'put', host: 'a', key: `filler/${at}`, revision: 0, text });
+    group.world.network.slowDown(0, 1, 250_000);
+    const steps = [() => group.join('x', 'a'), () => group.change('a', { type: 'add', host: 'x' })];
+    for (const step of steps) {
+      const beganUs = group.world.nowUs;
+      assert.equal(refusal(step()), 'done');
+      assert.ok(group.world.nowUs - beganUs > 25e6, 'it outlasts the timeout of a small cluster');
+    }
+  });
+
   it('survives the loss of an old voter as soon as it reports a third voter', () => {
     const group = new Group(['a', 'b', 'c'], ['a', 'b']);
     group.until(() => group.runs('a') && group.votes('a').endsWith('c no'), 'c joined');

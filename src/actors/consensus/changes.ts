@@ -81,17 +81,16 @@ interface JoinRequest {
 interface ActiveChange {
   readonly change: MembershipChange | JoinRequest;
   readonly done: ChangeCompletion;
-  readonly deadlineUs: number;
+  readonly startedAtUs: number;
 }
 
 type ChangesContext = ActorContext<ChangesMessage>;
 
 const PROPOSAL_TIMEOUT_MS = 5_000;
-/**
- * How long a cluster change may take before it is reported as failed. It must allow a new voter to
- * fetch a snapshot, without keeping the operator waiting too long.
- */
+/** How long a cluster change may take, apart from copying the cluster's state to a host. */
 const CHANGE_TIMEOUT_US = 25_000_000;
+/** That copy may be as slow as about 1 Mbit/s. */
+const COPY_TIMEOUT_US_PER_MIB = 8_000_000;
 const POLL_INTERVAL_US = 50_000;
 /**
  * How long to delay a host's removal when it still seems to hold a VM's last copy. The log records
@@ -191,7 +190,7 @@ class GroupChangeActor {
     const refusal =
       this.#activeChange === null ? this.#refusal(change) : busyErrorFor(this.#activeChange.change);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    this.#activeChange = { change, done, deadlineUs: context.nowUs() + CHANGE_TIMEOUT_US };
+    this.#activeChange = { change, done, startedAtUs: context.nowUs() };
     this.#propose(commandOf(change), context);
   }
 
@@ -229,8 +228,8 @@ class GroupChangeActor {
             )
           : null;
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    const deadlineUs = context.nowUs() + CHANGE_TIMEOUT_US;
-    this.#activeChange = { change: { type: 'join', host: self }, done, deadlineUs };
+    const startedAtUs = context.nowUs();
+    this.#activeChange = { change: { type: 'join', host: self }, done, startedAtUs };
     const onDialled = context.completion<string>((outcome) => ({ type: 'called', outcome }));
     context.effect(() => dialHost(address, onDialled));
   }
@@ -272,19 +271,34 @@ class GroupChangeActor {
       return this.#end(succeeded(members), context);
     }
     const nowUs = context.nowUs();
-    if (nowUs < activeChange.deadlineUs) {
+    const waitedUs = nowUs - activeChange.startedAtUs;
+    if (waitedUs < CHANGE_TIMEOUT_US + COPY_TIMEOUT_US_PER_MIB * this.#copiedMib(change)) {
       return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     }
-    this.#giveUp(activeChange.change, context);
+    this.#giveUp(change, Math.round(waitedUs / 1e6), context);
+  }
+
+  /**
+   * How much of the state the change may have copied by now. Only the leader sees a new voter's
+   * progress, so the whole state counts for as long as that host is alive.
+   */
+  #copiedMib(change: MembershipChange | JoinRequest): number {
+    const { log, isConnected, healthOf } = this.#options;
+    const { documents, collections } = log.machine;
+    const stateMib = Math.floor((documents.sizeBytes + collections.sizeBytes) / 2 ** 20);
+    if (change.type === 'join') return Math.max(stateMib, log.status?.snapshotMibReceived ?? 0);
+    if (change.type === 'remove') return 0;
+    const host = newcomerOf(change);
+    return isConnected(host) || healthOf(host) !== 'dead' ? stateMib : 0;
   }
 
   /** Fails a change that timed out, and withdraws a learner that did not catch up. */
-  #giveUp(change: MembershipChange | JoinRequest, context: ChangesContext): void {
+  #giveUp(change: MembershipChange | JoinRequest, seconds: number, context: ChangesContext): void {
     if (change.type === 'join') {
       const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(null);
       if (hostsNeedingUpgrade.length > 0)
         return this.#end(failed(upgradeRequiredError(hostsNeedingUpgrade)), context);
-      const what = `"${change.host}" could not join the cluster within ${CHANGE_TIMEOUT_US / 1e6} s: ${this.#options.log.group().problem}`;
+      const what = `"${change.host}" could not join the cluster within ${seconds} s: ${this.#options.log.group().problem}`;
       const hint = 'The agent keeps trying. Check the result with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
     }
@@ -298,7 +312,7 @@ class GroupChangeActor {
     const { ownership } = this.#options;
     const withdrawCommand = { type: 'seat', host, seat: 'none', replaces: null } as const;
     context.effect(() => ownership.propose(withdrawCommand, null, () => {}));
-    const what = `"${host}" did not catch up with the cluster's log within ${CHANGE_TIMEOUT_US / 1e6} s, so it was not made a voter`;
+    const what = `"${host}" did not catch up with the cluster's log within ${seconds} s, so it was not made a voter`;
     const hint = `Run "dwcp status" on ${host} to see why, then try again.`;
     this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
   }

@@ -87,6 +87,8 @@ export interface ReplicaStatus {
   readonly missing: readonly string[];
   readonly commitIndex: number;
   readonly appliedIndex: number;
+  /** How many whole MiB a non-voter has of the snapshot that it is receiving. */
+  readonly snapshotMibReceived?: number;
   readonly waitingProposals: number;
   readonly waitingBytes: number;
   /** A human-readable reason why there is no leader, or null if there is one. */

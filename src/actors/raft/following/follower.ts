@@ -370,7 +370,8 @@ class Follower {
 
   #reportStatus(): void {
     const status = this.#status();
-    const statusJson = JSON.stringify([status.leader, status.term, status.voters, status.problem]);
+    const { leader, term, voters, problem, snapshotMibReceived } = status;
+    const statusJson = JSON.stringify([leader, term, voters, problem, snapshotMibReceived]);
     if (statusJson === this.#lastReportedStatus) return;
     this.#lastReportedStatus = statusJson;
     this.#options.onStatus(status);
@@ -392,6 +393,7 @@ class Follower {
       missing: [],
       commitIndex: Math.max(commit, appliedIndex),
       appliedIndex,
+      snapshotMibReceived: Math.floor((this.#snapshotDownload?.receivedBytes ?? 0) / 2 ** 20),
       waitingProposals: this.#proposals.count,
       waitingBytes: this.#proposals.bytes,
       problem: this.#problem(),

@@ -49,6 +49,10 @@ export class Collections {
     this.#drafts = new Drafts(hosts);
   }
 
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
   get byKey(): ReadonlyMap<string, DocumentVersion> {
     return this.#documentsByKey;
   }
