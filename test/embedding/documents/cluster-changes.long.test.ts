@@ -8,6 +8,9 @@ import { anyError, until } from '../../util/until.ts';
 const PATIENT = { timeoutMs: 120_000 };
 /** Of 16 KiB each. A switch to PBFT allows fewer than Raft's quota does. */
 const DEFINITIONS_UNDER_PBFT = 1000;
+/** A few less than Raft's quota allows. */
+const DEFINITIONS_UNDER_RAFT = 4100;
+const WRITES_AT_ONCE = 32;
 
 function notes(node: DwcpNode): Documents<unknown> {
   return node.documents('notes', { parse: (value) => value });
@@ -43,9 +46,20 @@ async function untilLed(node: DwcpNode): Promise<void> {
   await until(() => node.group().leader !== null);
 }
 
+type Write = (at: number) => Promise<unknown>;
+
+/** Thousands of writes take minutes if each waits for its own commit. */
+async function writeRange(write: Write, from: number, end: number): Promise<void> {
+  for (let at = from; at < end; at += WRITES_AT_ONCE) {
+    const length = Math.min(WRITES_AT_ONCE, end - at);
+    await Promise.all(Array.from({ length }, (_, offset) => write(at + offset)));
+  }
+}
+
 /** Calls `write` with 0, 1, 2, ... until the cluster has no space left. Returns the count. */
-async function fill(write: (at: number) => Promise<unknown>): Promise<number> {
-  for (let at = 0; ; at += 1) {
+async function fill(write: Write, countMin = 0): Promise<number> {
+  await writeRange(write, 0, countMin);
+  for (let at = countMin; ; at += 1) {
     const error = await write(at).then(
       () => null,
       (thrown: DwcpError) => thrown,
@@ -75,9 +89,9 @@ test('with the VM and document quotas full, a new host receives the snapshot, be
   const text = 'x'.repeat(60_000);
   const args = Array.from({ length: 4 }, () => ['-name', text.slice(0, 3900)]).flat();
   const spec = { kind: 'qemu', args, sharedDisks: [], localDisks: [] } as const;
-  const vms = await fill((at) => first.vms.define(`vm-${at}`, spec));
+  const vms = await fill((at) => first.vms.define(`vm-${at}`, spec), DEFINITIONS_UNDER_RAFT);
   const count = await fill((at) => notes(first).put(`${at}`, text, PATIENT));
-  assert.ok(vms > 500 && count === 69, `${vms} definitions and ${count} documents`);
+  assert.equal(count, 69);
 
   const late = await fleet.start('d');
   const known = mirror(late);
@@ -97,7 +111,7 @@ test('with the VM and document quotas full, a new host receives the snapshot, be
   await untilLed(first);
   const switchToPbft = () => first.changeGroup({ type: 'consensus', engine: 'pbft' });
   await assert.rejects(switchToPbft(), { code: 'ERR_DWCP_LIMIT', message: /at most 16.0 MiB/ });
-  for (let at = DEFINITIONS_UNDER_PBFT; at < vms; at += 1) await first.vms.define(`vm-${at}`, null);
+  await writeRange((at) => first.vms.define(`vm-${at}`, null), DEFINITIONS_UNDER_PBFT, vms);
   await untilLed(first);
   await switchToPbft();
   await until(() => late.group().consensus?.engine === 'pbft');
