@@ -8,7 +8,8 @@ const turnWaiters: (() => void)[] = [];
 /** Resolves for one caller in each turn, in the order of the calls. */
 export function awaitOwnLoopTurn(): Promise<void> {
   return new Promise((resolve) => {
-    if (turnWaiters.push(resolve) === 1) setImmediate(resolveNextWaiter);
+    // An immediate that is set during I/O still runs in that turn, before any timer.
+    if (turnWaiters.push(resolve) === 1) setImmediate(() => setImmediate(resolveNextWaiter));
   });
 }
 

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { stat } from 'node:fs/promises';
+import { mock, test } from 'node:test';
 import { awaitOwnLoopTurn } from '../../src/hypervisors/own-turn.ts';
 
 test('tasks that become ready together run in order, each in its own event loop iteration', async () => {
@@ -15,5 +16,14 @@ test('tasks that become ready together run in order, each in its own event loop 
   };
   setImmediate(count);
   await Promise.all(['a', 'b', 'c'].map(work));
-  assert.deepEqual(seen, ['a in turn 1', 'b in turn 2', 'c in turn 3']);
+  assert.deepEqual(seen, ['a in turn 2', 'b in turn 3', 'c in turn 4']);
+});
+
+test('a timer that falls due during an I/O callback fires before the work that awaits its own turn', async () => {
+  await stat('.');
+  const heartbeat = mock.fn();
+  setTimeout(heartbeat, 1);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
+  await awaitOwnLoopTurn();
+  assert.equal(heartbeat.mock.callCount(), 1);
 });

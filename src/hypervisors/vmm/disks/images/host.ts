@@ -5,11 +5,11 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { setImmediate } from 'node:timers/promises';
 import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/vmm/disk-host.ts';
 import { succeeded } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import { openFdPathsOf } from '../../../image-files.ts';
+import { awaitOwnLoopTurn } from '../../../own-turn.ts';
 import { realVolumeHost } from '../../volumes/host.ts';
 import { IMAGE_FILES } from './files.ts';
 import { type OpenImage, openImageToRead, openTarget } from './open-image.ts';
@@ -30,7 +30,7 @@ export function realDiskHost(host: ImageHost): DiskHost {
     openWriter: (target, digestKey, done) =>
       completeFromPromise(async () => {
         // Claiming the images and starting QEMU would otherwise make one long turn of the event loop.
-        await setImmediate();
+        await awaitOwnLoopTurn();
         return new ImageWriter(await openTarget({ ...host, digestKey }, target), target.disk);
       }, done),
     sendReadySignal: (lane, done) => {
