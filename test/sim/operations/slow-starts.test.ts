@@ -53,7 +53,7 @@ it('a VM start waits five minutes for another host, and no second start begins m
     });
     yield* op.sleep(30);
     const again = yield* op.run(owner, { type: 'start', vm: 'cache', host: owner.name });
-    assert.match(errorTextOf(again), /runs on .* already/);
+    assert.match(errorTextOf(again), /is starting on .* already/);
     const stop = yield* op.run(owner, { type: 'stop', vm: 'cache', force: true });
     assert.match(errorTextOf(stop), /is still starting/);
     assert.equal(answer, 'none');
