@@ -13,11 +13,11 @@
       'target_name': 'dwcp',
       'sources': [
         'binding/addon.cc',
-        # crypto: nothing is linked: OpenSSL is Node's own, and libgcrypt is looked for at run time
+        # crypto: nothing is linked, because OpenSSL is Node's own
         'crypto/gcm.cc',
-        'crypto/gcm_gcrypt.cc',
         'crypto/gcm_library.cc',
         'crypto/gcm_openssl.cc',
+        'crypto/gcm_vaes.cc',
         'crypto/key_chain.cc',
         'crypto/decryptor.cc',
         'crypto/encryptor.cc',

@@ -154,7 +154,7 @@ function addControlFiles() {
     Priority: 'optional',
     'Installed-Size': Number.parseInt(output('du', '-sk', stage), 10),
     Depends: `${LIBRARY_DEPENDS}, iproute2, mount`,
-    Recommends: 'attr, libgcrypt20',
+    Recommends: 'attr',
     // Not recommended, because apt would then install Debian 12's QEMU, which is too old.
     Suggests: 'qemu-system-x86 (>= 1:9), qemu-utils, swtpm, libibverbs1, librdmacm1',
     Description: `live migration of VMs${manifest.description.replace(/(.{1,78})(?: |$)/g, '\n $1')}`,

@@ -57,7 +57,6 @@ const TEST_TOOLS = [
   { name: 'patch' },
   { name: 'xz', package: 'xz-utils' },
   { name: 'zstd' },
-  { name: 'libgcrypt20', present: 'ls /usr/lib/*/libgcrypt.so.20' },
   { name: 'git' },
   { name: 'ip', package: 'iproute2' },
   { name: 'swtpm' },

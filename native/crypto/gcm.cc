@@ -41,7 +41,8 @@ void UpdateFromCopies(GcmCipher* cipher, const CipherSpan& part) {
 }
 
 void UpdateFromPages(GcmCipher* cipher, const CipherSpan& part) {
-  if (part.may_pages_change) return UpdateFromCopies(cipher, part);
+  if (part.may_pages_change && !cipher->reads_plaintext_once())
+    return UpdateFromCopies(cipher, part);
   for (size_t i = 0; i < part.size / kPageBytes; i++)
     Require(cipher->Update(part.pages[i], part.data + i * kPageBytes, kPageBytes));
 }

@@ -30,7 +30,7 @@ struct CipherSpan {
   // If set, the input is these pages, and `data` only takes the output. That is fastest if the
   // parts before this one fill whole blocks of 16 bytes.
   const uint8_t* const* pages = nullptr;
-  // If so, the cipher reads a private copy of each page.
+  // If so, a library that might read its input twice gets a private copy of each page.
   bool may_pages_change = true;
 };
 

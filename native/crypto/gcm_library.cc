@@ -19,8 +19,7 @@ constexpr int kTrialRuns = 25;
 constexpr double kGainMin = 1.05;
 
 struct Trial {
-  std::vector<uint8_t>
-      text;  // with its tag; empty if the library refuses, as libgcrypt in FIPS mode
+  std::vector<uint8_t> text;  // with its tag; empty if the library refuses
   double seconds = 0;
 };
 
@@ -55,17 +54,17 @@ bool IsOpenSslRequired() {
 
 std::vector<GcmLibrary> Rank() {
   GcmLibrary openssl = OpenSslGcm();
-  std::optional<GcmLibrary> gcrypt = IsOpenSslRequired() ? std::nullopt : GcryptGcm();
+  std::optional<GcmLibrary> vaes = IsOpenSslRequired() ? std::nullopt : VaesGcm();
   int wins = 0;
   for (int run = 0; run < kTrialRuns; run++) {
     const Trial expected = Try(&openssl);
-    const Trial other = gcrypt ? Try(&*gcrypt) : Trial{};
-    if (expected.text.empty() || other.text != expected.text) gcrypt.reset();
+    const Trial other = vaes ? Try(&*vaes) : Trial{};
+    if (expected.text.empty() || other.text != expected.text) vaes.reset();
     if (other.seconds * kGainMin < expected.seconds) wins++;
   }
-  if (!gcrypt) return {openssl};
-  if (2 * wins > kTrialRuns) return {*gcrypt, openssl};
-  return {openssl, *gcrypt};
+  if (!vaes) return {openssl};
+  if (2 * wins > kTrialRuns) return {*vaes, openssl};
+  return {openssl, *vaes};
 }
 
 }  // namespace

@@ -21,6 +21,8 @@ class GcmCipher {
   virtual bool Update(const uint8_t* from, uint8_t* to, size_t bytes) = 0;
   virtual bool Tag(uint8_t* tag) = 0;
   virtual bool Check(const uint8_t* tag) = 0;
+  // If so, the plaintext may change during Update, and the tag still fits the ciphertext.
+  virtual bool reads_plaintext_once() const { return false; }
 };
 
 struct GcmLibrary {
@@ -31,11 +33,11 @@ struct GcmLibrary {
 };
 
 GcmLibrary OpenSslGcm();
-// Empty if libgcrypt is not installed.
-std::optional<GcmLibrary> GcryptGcm();
+// Empty if the CPU lacks the instructions.
+std::optional<GcmLibrary> VaesGcm();
 
 // The usable libraries, of which links use the first. The first call measures them, for about a
-// millisecond: which is faster depends on the CPU and on both versions. Thread-safe.
+// millisecond: which is faster depends on the CPU and on OpenSSL's version. Thread-safe.
 const std::vector<GcmLibrary>& GcmLibraries();
 
 }  // namespace dwcp

@@ -120,14 +120,6 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     /software/,
   ],
   [
-    'VAES without libgcrypt',
-    { files: { '/proc/cpuinfo': 'flags : sse4_2 vaes' } },
-    'AES-GCM',
-    'warn',
-    /^OpenSSL 3\.0\.19, 3\.0 GB\/s per core$/,
-    /install libgcrypt20/,
-  ],
-  [
     'a slow clock',
     { files: { [`${clock()}/current_clocksource`]: 'hpet' } },
     'clock source',

@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createCipheriv, randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { AesGcm, aesGcmLibraries } from '../../src/native.ts';
+import { AesGcm } from '../../src/native.ts';
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex');
 
@@ -30,9 +31,12 @@ const FRAMES = fc.array(
   { minLength: 1, maxLength: 4 },
 );
 
-for (const name of ['OpenSSL', 'libgcrypt']) {
-  const isUsable = aesGcmLibraries().some((library) => library.name === name);
-  const skip = !isUsable && `${name} is not usable on this machine`;
+// The CPU decides what is skipped, because a library that gives wrong bytes is not listed.
+const cpuFlags = readFileSync('/proc/cpuinfo', 'utf8').split(/\s+/);
+const hasVaes = ['avx2', 'vaes', 'vpclmulqdq'].every((flag) => cpuFlags.includes(flag));
+
+for (const name of ['OpenSSL', 'dwcp']) {
+  const skip = name === 'dwcp' && !hasVaes && 'this CPU has no VAES';
 
   test(`${name} matches the published AES-GCM test vectors`, { skip }, () => {
     for (const { key, tag } of VECTORS) {
@@ -68,6 +72,17 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
       }
     });
     fc.assert(property);
+  });
+
+  test(`${name} agrees with Node's crypto at every length to 1 KiB, and at 2 MiB`, { skip }, () => {
+    for (const length of [...Array(1025).keys(), 2 ** 21]) {
+      const [key, nonce, text] = [randomBytes(16), randomBytes(12), randomBytes(length)];
+      const node = createCipheriv('aes-128-gcm', key, nonce).setAAD(HEADER);
+      const expected = Buffer.concat([node.update(text), node.final(), node.getAuthTag()]);
+      const tag = new AesGcm(name, key, true).encrypt(nonce, HEADER, [text], [text]);
+      assert.ok(expected.equals(Buffer.concat([text, tag])), `${length} bytes`);
+      assert.ok(new AesGcm(name, key, false).open(nonce, HEADER, [text], [text], tag));
+    }
   });
 
   test(`${name} rejects a frame with any byte changed, and still decrypts the next valid one`, {

@@ -81,7 +81,7 @@ class Connection {
                                                    stage, kPayloadBytesMax);
       parts.push_back({stage, header_.payload_bytes});
     } else if (plan_.stream_path.empty()) {
-      // The cipher reads a private copy of each page, because the guest goes on writing.
+      // The guest goes on writing to these pages.
       parts.push_back({stage, header_.payload_bytes, nullptr, pages_});
     } else {
       for (size_t i = 0; i < header_.count; i++)

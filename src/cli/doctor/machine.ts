@@ -64,17 +64,14 @@ function probeCpuFlags(host: DoctorHost): Finding {
 }
 
 function probeCipher(host: DoctorHost): Finding {
-  const libraries = host.aesGcmLibraries();
-  const value = libraries
+  const value = host
+    .aesGcmLibraries()
     .map(({ name, version, bytesPerSec }, index) => {
       const rate = `${(bytesPerSec / 1e9).toFixed(1)} GB/s`;
       return index === 0 ? `${name} ${version}, ${rate} per core` : `(${name} ${version}: ${rate})`;
     })
     .join(' ');
-  if (libraries.length > 1 || !cpuFlags(host).has('vaes')) return okFinding('AES-GCM', value);
-  const fix =
-    'libgcrypt 1.10 or newer may be faster on this CPU: apt-get install libgcrypt20. FIPS mode and DWCP_AES_GCM=openssl rule it out.';
-  return warningFinding('AES-GCM', value, fix);
+  return okFinding('AES-GCM', value);
 }
 
 function probeClock(host: DoctorHost): Finding {
