@@ -1,6 +1,9 @@
 /** The drivers' records on the host's own file system. */
 import {
+  close,
+  existsSync,
   mkdirSync,
+  openSync,
   readdirSync,
   readFileSync,
   renameSync,
@@ -12,6 +15,7 @@ import { dirname } from 'node:path';
 import { syncPaths } from '../native.ts';
 import type { RecordFiles } from '../ports/storage.ts';
 import { completeFromPromise } from '../util/promised.ts';
+import { attempt } from '../util/steps.ts';
 import { syncPath } from './image-files.ts';
 
 let failedStatCount = 0;
@@ -27,6 +31,19 @@ export function fileChangeStampOf(path: string): string {
   }
 }
 
+/**
+ * Freeing the replaced file's blocks can wait for a busy disk. That happens when it is last closed,
+ * so it is held open here and closed off the event loop.
+ */
+function replace(from: string, to: string): void {
+  const replaced = existsSync(to) ? attempt(() => openSync(to, 'r')) : null;
+  try {
+    renameSync(from, to);
+  } finally {
+    if (replaced?.ok) close(replaced.value, () => {});
+  }
+}
+
 /** Only the owner may read them, because some hold the passwords of consoles. */
 export const HOST_RECORDS: RecordFiles = {
   read: (path) => readFileSync(path, 'utf8'),
@@ -34,7 +51,7 @@ export const HOST_RECORDS: RecordFiles = {
   write: (path, text, durability) => {
     writeFileSync(`${path}.new`, text, { mode: 0o600 });
     if (durability === 'durable') syncPath(`${path}.new`);
-    renameSync(`${path}.new`, path);
+    replace(`${path}.new`, path);
     if (durability === 'durable') syncPath(dirname(path));
   },
   makeDirectory: (path, durability) => {
@@ -47,7 +64,7 @@ export const HOST_RECORDS: RecordFiles = {
     )
       syncPath(dirname(createdDirectory));
   },
-  rename: (from, to) => renameSync(from, to),
+  rename: replace,
   remove: (path, durability) => {
     rmSync(path, { force: true });
     if (durability === 'durable') syncPath(dirname(path));

@@ -56,7 +56,8 @@ function departing(earlier: readonly ImageRecord[]) {
   const before = open();
   for (const record of earlier) before.write(record);
   const records = open();
-  records.prepare('db');
+  records.prepare('db', () => {});
+  assert.deepEqual(files.syncs.shift()?.names, ['disks', 'data']);
   files.calls = 0;
   const outcomes: Outcome<void>[] = [];
   const writing = records.writeAll([recordOf('db', 'a'), recordOf('db', 'b')], (outcome) =>
@@ -115,7 +116,7 @@ test('a second reader of a data directory sees a new record, and no longer sees 
   const file = join(directory, 'image');
   writeFileSync(file, '');
   const [writer, reader] = [new ImageRecords(directory), new ImageRecords(directory)];
-  writer.prepare('db');
+  await toPromise<void>((done) => writer.prepare('db', done));
   assert.deepEqual(reader.recordsOfFiles([file]), []);
   await toPromise<void>((done) => writer.writeAll([recordOf('db', 'a', { file })], done));
   const { path } = reader.recordsOfFiles([file])[0] ?? assert.fail();

@@ -5,9 +5,9 @@
 import { Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { StringDecoder } from 'node:string_decoder';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Client, ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { admin } from '#wire';
+import { awaitOwnLoopTurn } from '../../hypervisors/own-turn.ts';
 import type { Backup, ClusterRecovery, RestoreReport } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Sendable } from './messages.ts';
@@ -43,7 +43,7 @@ async function* backupMessagesOf(
     if (text.length < BACKUP_PART_BYTES) continue;
     yield { data: Buffer.from(text) };
     text = '';
-    await nextTurn();
+    await awaitOwnLoopTurn();
   }
   yield { data: Buffer.from(text), summaryJson };
 }

@@ -51,8 +51,9 @@ export type ImageFingerprints = ReadonlyMap<string, string>;
 
 export interface ImageFiles extends ImageFileQueries {
   sample(files: readonly string[], done: Completion<ImageFingerprints>): void;
-  /** Creates an empty file unless there is one. Its name is durable on return. */
+  /** Creates an empty file unless there is one. Its name is durable after `syncName`. */
   create(file: string): void;
+  syncName(file: string, done: Completion<void>): void;
   resize(file: string, sizeBytes: number): void;
   remove(file: string): void;
 }
@@ -107,17 +108,17 @@ export interface RecordedImages {
   recordsOfFiles(files: readonly string[], vm?: string): readonly StoredRecord[];
 }
 
-/** One record per image. Every change but `writeAll` is durable on return. */
+/** One record per image. A change without a callback is durable on return. */
 export interface ImageRecordStore extends RecordedImages {
   createDirectory(vm: string): void;
   /** Replaces every earlier record of the image. */
   write(record: ImageRecord): void;
   remove(file: string): void;
-  /** Does ahead of time what would otherwise delay the VM's next `writeAll`. */
-  prepare(vm: string): void;
+  /** Does ahead of time what would otherwise block the VM's next `writeAll`. */
+  prepare(vm: string, done: Completion<void>): void;
   /**
-   * As `write`, for a VM that is paused: the records become durable together, and the agent does
-   * not block. After a failure or `close`, any of them may have been written, and none is later.
+   * As `write`, but the records become durable together, and the agent does not block.
+   * After a failure or `close`, any of them may have been written, and none is later.
    */
   writeAll(records: readonly ImageRecord[], done: Completion<void>): { close(): void };
 }

@@ -93,7 +93,7 @@ export class GuestDisks implements SourceDisks {
     const disks = readOutgoingDisks(options);
     const stopServer = (done: Completion<void>): void => this.stopNbdServer(done);
     const senders: DiskSender[] = [];
-    host.records.prepare(this.#dependencies.description.name);
+    yield* call<void>((done) => host.records.prepare(this.#dependencies.description.name, done));
     yield* call<void>((done) => this.startServer(done));
     try {
       for (const [index, outgoing] of disks.entries()) {

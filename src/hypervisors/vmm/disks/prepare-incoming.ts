@@ -20,6 +20,7 @@ import {
 } from '../../../protocols/vmm/disks/records.ts';
 import { selectImagesToReclaim } from '../../../protocols/vmm/disks/space.ts';
 import {
+  checkTargetUntouched,
   chooseTargets,
   diskOfferOf,
   matchLocalFiles,
@@ -34,9 +35,9 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 
-import { attempt, callCatching, runSteps } from '../../../util/steps.ts';
+import { attempt, call, callCatching, runSteps, type Steps } from '../../../util/steps.ts';
 import { forAllDisksSettled } from './fan-out.ts';
-import { applyImageChanges } from './image-changes.ts';
+import { applyImageChanges, applyImageChangesInSteps } from './image-changes.ts';
 import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
 import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
@@ -101,6 +102,8 @@ class IncomingPreparation {
   readonly #done: Completion<IncomingGuest>;
   readonly #machine: DiskPreparation;
   readonly #migration: MigrationIdentity;
+  #targets: readonly TargetImage[] = [];
+  /** The targets whose files or records may have been changed. */
   readonly #claimedTargets: TargetImage[] = [];
   readonly #openTargets: OpenTarget[] = [];
   #targetFindings: TargetFindings = { fingerprints: new Map(), evidence: new Map() };
@@ -120,15 +123,15 @@ class IncomingPreparation {
   }
 
   #perform(effect: PreparationEffect): void {
-    const { host, reservedTargets } = this.#dependencies;
+    const { host, clock, reservedTargets } = this.#dependencies;
     const next = (outcome: Outcome<unknown>): void => this.step(outcome);
     switch (effect.type) {
       case 'sample':
         return this.#examine();
       case 'claim':
-        return next(attempt(() => this.#claim()));
+        return runSteps(clock, this.#claim(), next);
       case 'open':
-        return this.#open(this.#claimedTargets[effect.disk] as TargetImage);
+        return this.#open(this.#targets[effect.disk] as TargetImage);
       case 'launch':
         return this.#launch();
       case 'connect':
@@ -142,10 +145,9 @@ class IncomingPreparation {
       case 'discard':
         return this.#memory === null ? next(succeeded(undefined)) : this.#memory.discard(next);
       case 'unclaim':
-        for (const target of this.#claimedTargets) {
-          reservedTargets.delete(target);
+        for (const target of this.#targets) reservedTargets.delete(target);
+        for (const target of this.#claimedTargets)
           attempt(() => applyImageChanges(host, releaseImage(target, host.files)));
-        }
         return next(succeeded(undefined));
       case 'finish':
         if (!effect.outcome.ok)
@@ -163,7 +165,7 @@ class IncomingPreparation {
     });
   }
 
-  #claim(): void {
+  *#claim(): Steps<void> {
     const { host, parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
     const resumedMigrationId = options.former === undefined ? null : options.migrationId;
     const arrival = {
@@ -176,10 +178,24 @@ class IncomingPreparation {
     const { files, records } = host;
     for (const { file } of selectImagesToReclaim(targets, { ...arrival, files, records }))
       applyImageChanges(host, dropImage(file));
-    for (const target of targets) {
+    this.#targets = targets;
+    for (const target of targets) reservedTargets.add(target);
+    yield* this.#record(targets.filter(({ hasMedium }) => !hasMedium));
+  }
+
+  /** Until its record is written, nothing keeps a VM from starting on an image. */
+  *#record(targets: readonly TargetImage[]): Steps<void> {
+    if (targets.length === 0) return;
+    const { host } = this.#dependencies;
+    const { files, records } = host;
+    const chosen = targets.map((target) => ({ target, found: files.inspect(target.file) }));
+    yield* call<void>((done) => records.prepare(this.#migration.vm, done));
+    for (const { target, found } of chosen) {
+      checkTargetUntouched(target, found, files);
       this.#claimedTargets.push(target);
-      reservedTargets.add(target);
-      applyImageChanges(host, reserveImage(target, this.#migration, host.files));
+      yield* applyImageChangesInSteps(host, reserveImage(target, this.#migration, files));
+      const isEmptied = target.holds === 'zeros' && !found?.isDevice;
+      if (!isEmptied) checkTargetUntouched(target, found, files);
     }
   }
 

@@ -94,7 +94,7 @@ export function chooseTargets(
   disks: readonly IncomingDisk[],
   context: TargetContext,
 ): readonly TargetImage[] {
-  const { files } = context;
+  const { files, otherMigrationTargets = [] } = context;
   const targets = disks.map((incoming) => chooseTarget(incoming, context));
   const usedFileIdentities = new Set(
     disks.flatMap(({ base }) => (base ? files.identityOrRealPathOf(base.file) : [])),
@@ -103,10 +103,24 @@ export function chooseTargets(
     const place = files.identityOrRealPathOf(file);
     if (usedFileIdentities.has(place))
       throw unsuitableTargetError(disk, file, 'another image of this VM uses that path');
+    // That migration's record of the image may not be written yet.
+    if (otherMigrationTargets.some((other) => files.identityOrRealPathOf(other.file) === place))
+      throw unsuitableTargetError(disk, file, 'another migration uses that path');
     usedFileIdentities.add(place);
   }
   selectImagesToReclaim(targets, context);
   return targets;
+}
+
+/** Throws if the target has been created, written or opened since it was `found`. */
+export function checkTargetUntouched(
+  { disk, file }: TargetImage,
+  found: FoundImage | null,
+  files: ImageFileQueries,
+): void {
+  const now = files.inspect(file);
+  if (now?.writtenMs !== found?.writtenMs || (now?.isBusy && !found?.isBusy))
+    throw unsuitableTargetError(disk, file, 'it changed while it was being reserved');
 }
 
 /**

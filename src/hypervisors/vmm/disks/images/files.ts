@@ -12,6 +12,7 @@ import {
   truncateSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { syncPaths } from '../../../../native.ts';
 import type {
   FreeSpace,
   ImageFiles,
@@ -25,7 +26,6 @@ import {
   inspectImage,
   isDevice,
   isOnNetworkStorage,
-  syncPath,
 } from '../../../image-files.ts';
 
 export const IMAGE_FILES: ImageFiles = {
@@ -39,10 +39,8 @@ export const IMAGE_FILES: ImageFiles = {
   whyCannotCreate: pathObstacle,
   freeSpaceFor,
   sample: (files, done) => completeFromPromise(() => sampleImages(files), done),
-  create: (file) => {
-    appendFileSync(file, '', { mode: 0o600 });
-    syncPath(dirname(file));
-  },
+  create: (file) => appendFileSync(file, '', { mode: 0o600 }),
+  syncName: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
   resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
   remove: (file) => rmSync(file, { force: true }),
 };

@@ -102,9 +102,11 @@ export class ImageRecords implements ImageRecordStore {
     this.#host.files.makeDirectory(this.directoryOf(vm), 'durable');
   }
 
-  prepare(vm: string): void {
-    this.createDirectory(vm);
+  prepare(vm: string, done: Completion<void>): void {
+    this.#host.files.makeDirectory(this.directoryOf(vm));
     this.#indexNewRecords();
+    // Also if the directory was there: its creator may not have lived to sync it.
+    this.#host.files.sync([this.#directory, dirname(this.#directory)], done);
   }
 
   all(): readonly StoredRecord[] {

@@ -1,0 +1,86 @@
+/** What may happen to the target images of a migration while their records become durable. */
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import {
+  type PreparationDependencies,
+  prepareWithDisks,
+} from '../../src/hypervisors/vmm/disks/prepare-incoming.ts';
+import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
+import { markImagesOutdated } from '../../src/protocols/vmm/disks/records.ts';
+import { systemClock } from '../../src/system/clock.ts';
+import { copiedDisk, MIB } from './images.ts';
+
+function destination(context: TestContext) {
+  const directory = fs.mkdtempSync(join(tmpdir(), 'dwcp-reserving-'));
+  context.after(() => fs.rmSync(directory, { recursive: true }));
+  const [file, records] = [join(directory, 'disk.raw'), new ImageRecords(directory)];
+  const [files, reservedTargets] = [{ ...IMAGE_FILES }, new Set()];
+  /** Resolves with "opened" when the image is about to be written, or else with the refusal. */
+  const reserve = (name = 'db') =>
+    new Promise<string>((resolve) => {
+      const dependencies = {
+        host: { files, records, volumes: realVolumeHost(), openWriter: () => resolve('opened') },
+        clock: systemClock(),
+        parameters: { copied: [copiedDisk({ target: file })], shared: [] },
+        options: { description: { name, launch: {} }, migrationId: name, epoch: 3 },
+        reservedTargets,
+      } as unknown as PreparationDependencies;
+      prepareWithDisks(dependencies, (outcome) => outcome.ok || resolve(outcome.error.message));
+    });
+  const during = (method: 'prepare' | 'writeAll', interfere: () => unknown) => {
+    const original = records[method];
+    context.mock.method(records, method, (...args: unknown[]) => {
+      interfere();
+      return Reflect.apply(original, records, args);
+    });
+  };
+  const states = () => records.all().map(({ state }) => state);
+  return { file, files, records, reservedTargets, reserve, during, states };
+}
+
+test('a new image is recorded before it is opened, without an fsync on the event loop', async (context) => {
+  const { files, reserve, states } = destination(context);
+  const blockingSync = context.mock.method(fs, 'fsyncSync');
+  const nameSync = context.mock.method(files, 'syncName');
+  syncBuiltinESMExports();
+  assert.equal(await reserve(), 'opened');
+  assert.deepEqual(states(), ['arriving']);
+  assert.deepEqual([blockingSync.mock.callCount(), nameSync.mock.callCount()], [0, 1]);
+});
+
+test('a path that one migration has chosen is refused to another, before it has a record', async (context) => {
+  const { records, reserve } = destination(context);
+  await new Promise((resolve) => {
+    context.mock.method(records, 'prepare', resolve, { times: 1 });
+    void reserve();
+  });
+  assert.match(await reserve('web'), /another migration uses that path/);
+});
+
+test('a file that appears at the chosen path is neither emptied nor deleted', async (context) => {
+  const { file, reservedTargets, reserve, during, states } = destination(context);
+  during('prepare', () => fs.writeFileSync(file, 'precious'));
+  assert.match(await reserve(), /changed while it was being reserved/);
+  assert.deepEqual(
+    [fs.readFileSync(file, 'utf8'), states(), reservedTargets.size],
+    ['precious', [], 0],
+  );
+});
+
+test('an image that a process opens while its record is written is refused, and keeps its old record', async (context) => {
+  const { file, files, records, reserve, during, states } = destination(context);
+  fs.writeFileSync(file, Buffer.alloc(3 * MIB));
+  const departure = { vm: 'db', migrationId: 'earlier', epoch: 2 };
+  for (const { record } of markImagesOutdated([copiedDisk({ file })], departure, files))
+    records.write(record);
+  const busy = { ...files.inspect(file), isBusy: true };
+  during('writeAll', () => context.mock.method(files, 'inspect', () => busy));
+  assert.match(await reserve(), /changed while it was being reserved/);
+  assert.deepEqual(states(), ['left']);
+});
