@@ -35,7 +35,8 @@ export interface BackupDependencies
 
 type DeferredWrite = (done: Completion<void>) => void;
 
-const CONCURRENT_WRITES_MAX = 32;
+/** They are encoded in one turn of the event loop, and a domain takes up to a millisecond. */
+const CONCURRENT_WRITES_MAX = 16;
 /** These failures to restore a VM do not hold up the documents, which have their own quota and drafts. */
 const VM_ONLY_ERROR_CODES: ReadonlySet<string> = new Set(['ERR_DWCP_CONSENT', 'ERR_DWCP_LIMIT']);
 

@@ -22,6 +22,7 @@ export interface WatchDependencies extends Pick<DomainDependencies, 'ownership' 
 type DomainWatchMessage =
   | { readonly type: 'poll' }
   | { readonly type: 'readAhead' }
+  | { readonly type: 'planRound' }
   | { readonly type: 'guarded'; readonly outcome: Outcome<void> }
   | {
       readonly type: 'reconciled';
@@ -64,6 +65,7 @@ class DomainWatcher {
   #vmsLeftInRound: string[] = [];
   /** The other hosts' domains that are due, and wait for a later round. */
   #foreignBacklog: string[] = [];
+  #roundPlanning: InterruptibleWork<void> | null = null;
   #xmlParsingWork: InterruptibleWork<void> | null = null;
 
   constructor(dependencies: WatchDependencies, context: Context) {
@@ -86,6 +88,7 @@ class DomainWatcher {
   receive(message: DomainWatchMessage, context: Context): void {
     if (message.type === 'poll') return this.#poll(context);
     if (message.type === 'readAhead') return this.#readAhead(context);
+    if (message.type === 'planRound') return this.#continuePlanning(context);
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
     this.#reconcilingVms.delete(message.vm);
     // An aborted migration leaves the log as it was, but may leave a definition here.
@@ -95,17 +98,30 @@ class DomainWatcher {
   }
 
   #poll(context: Context): void {
-    const { ownership, domains, libvirt, knowledge, run } = this.#dependencies;
+    const { ownership, domains, libvirt } = this.#dependencies;
     schedulePoll(context);
     context.effect(() => libvirt.reviewOrphans());
     if (ownership.hasCaughtUp?.() === false) return;
     if (this.#xmlParsingWork === null) this.#readAhead(context);
     if (!runSlice(context, domains.parseDefinitions()).done) return;
-    const all = domains.all();
     const uuids = domains.uuids();
     const guarded = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
     context.effect(() => domains.hookList.follow(uuids, guarded));
-    if (this.#vmsLeftInRound.length === 0) this.#beginRound(all.map(([vm]) => vm));
+    if (this.#vmsLeftInRound.length > 0) return this.#reconcileNext(context);
+    this.#roundPlanning ??= this.#planRound(domains.all().map(([vm]) => vm));
+    this.#continuePlanning(context);
+  }
+
+  #continuePlanning(context: Context): void {
+    if (this.#roundPlanning === null) return;
+    if (!runSlice(context, this.#roundPlanning).done)
+      return context.setTimer('planRound', context.nowUs(), { type: 'planRound' });
+    this.#roundPlanning = null;
+    this.#reconcileNext(context);
+  }
+
+  #reconcileNext(context: Context): void {
+    const { libvirt, knowledge, run } = this.#dependencies;
     if (this.#vmsLeftInRound.length === 0 || !libvirt.isPresent()) return;
     for (const vm of this.#vmsLeftInRound.splice(
       0,
@@ -126,18 +142,20 @@ class DomainWatcher {
     else context.setTimer('readAhead', context.nowUs(), { type: 'readAhead' });
   }
 
-  #beginRound(vms: readonly string[]): void {
+  *#planRound(vms: readonly string[]): InterruptibleWork<void> {
     const defined = new Set(['', ...vms]);
     for (const table of [this.#reconciledKeyByVm, this.#problems]) {
       for (const vm of table.keys()) if (!defined.has(vm)) table.delete(vm);
     }
     const foreign = new Set<string>();
-    const due = vms.filter((vm) => {
+    const due: string[] = [];
+    for (const vm of vms) {
+      yield;
       const state = this.#foreignState(vm);
-      if (this.#reconcilingVms.has(vm) || this.#reconciledKeyByVm.get(vm) === state) return false;
+      if (this.#reconcilingVms.has(vm) || this.#reconciledKeyByVm.get(vm) === state) continue;
       if (state !== null) foreign.add(vm);
-      return true;
-    });
+      due.push(vm);
+    }
     const waiting = this.#foreignBacklog.filter((vm) => foreign.has(vm));
     this.#foreignBacklog = [...new Set([...waiting, ...foreign])];
     const batch = new Set(this.#foreignBacklog.splice(0, FOREIGN_DOMAINS_PER_ROUND_MAX));
