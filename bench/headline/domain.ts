@@ -26,6 +26,7 @@ import {
   ServerWatch,
   serverObserver,
 } from './server.ts';
+import { withPoolGrowthPaused, withWarmMemory } from './warm-memory.ts';
 
 interface MigrationResult {
   /** Until the guest's first output at the destination. */
@@ -38,6 +39,9 @@ interface MigrationResult {
 const NAME = 'server';
 const PEER = 'virsh migrate --live';
 const LISTEN_MS = 5;
+const POOL = `/dev/shm/dwcp-headline-${process.pid}`;
+/** Both copies of the VM, and the page cache that restoring it fills. */
+const POOL_BYTES = 4 * SERVER_BYTES;
 const shared = (ending: string): string => join(SHARED, `${NAME}.${ending}`);
 
 export function domainResult(
@@ -52,7 +56,7 @@ export function domainResult(
       side: string,
       migrate: typeof prepareDwcpMigration,
     ): Promise<MigrationResult> => {
-      const migration = await timed(lab, saved, migrate);
+      const migration = await withWarmMemory(POOL, POOL_BYTES, () => timed(lab, saved, migrate));
       const [ms, downtimeMs] = [migration.runningMs, migration.downtimeMs].map(Math.round);
       const sent = formatBytes(migration.wireBytes);
       report(`libvirt domain, ${side}: ${ms} ms, downtime ${downtimeMs} ms, ${sent} sent`);
@@ -131,7 +135,7 @@ async function timed(
   await a.virsh('define', shared('xml'));
   await a.virsh('restore', shared('state'), '--xml', shared('xml'));
   const migrate = await prepare(lab);
-  const observer = serverObserver(serverWatchOf(lab));
+  const observer = withPoolGrowthPaused(serverObserver(serverWatchOf(lab)));
   const sentBytes = async () =>
     Number(await a.run('cat', '/sys/class/net/eth0/statistics/tx_bytes'));
   let firstOutputAtMs = Number.NaN;

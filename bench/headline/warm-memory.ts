@@ -10,6 +10,7 @@ import { execFile } from 'node:child_process';
 import { rmSync, truncateSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { promisify } from 'node:util';
+import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { GuestObservation, GuestObserver } from '../migration/guest-observer.ts';
 
 const HUGE_PAGE_BYTES = 2 * 2 ** 20;
@@ -43,7 +44,18 @@ export function withPoolGrowthPaused<Seen extends GuestObservation>(
   };
 }
 
-export async function withWarmMemory<T>(
+export function withWarmMemory<T>(
+  path: string,
+  poolBytes: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  return withCleanUp(
+    () => rmSync(path, { force: true }),
+    () => withBalancedPool(path, poolBytes, work),
+  );
+}
+
+async function withBalancedPool<T>(
   path: string,
   poolBytes: number,
   work: () => Promise<T>,
@@ -75,6 +87,5 @@ export async function withWarmMemory<T>(
   } finally {
     clearInterval(timer);
     await pendingGrowth;
-    rmSync(path);
   }
 }

@@ -6,7 +6,6 @@ import { createCipheriv, randomBytes } from 'node:crypto';
 import { closeSync, fsyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { ramAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
-import { withCleanUp } from '../../src/lab/interruption.ts';
 import { runScript } from '../../src/lab/linux-guest.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
@@ -137,11 +136,8 @@ async function runOf(
 /** Holds warm memory for the destination, until the function that it resolves with is called. */
 function keepWarm(bytes: number): Promise<() => void> {
   const pool = `/dev/shm/dwcp-size-${process.pid}-${runCount}`;
-  const remove = (): void => rmSync(pool, { force: true });
   return new Promise((resolve, reject) => {
-    withCleanUp(remove, () => withWarmMemory(pool, bytes, () => new Promise<void>(resolve))).catch(
-      reject,
-    );
+    withWarmMemory(pool, bytes, () => new Promise<void>(resolve)).catch(reject);
   });
 }
 
