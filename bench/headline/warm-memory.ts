@@ -49,21 +49,22 @@ export function withWarmMemory<T>(
   poolBytes: number,
   work: () => Promise<T>,
 ): Promise<T> {
-  return withCleanUp(
-    () => rmSync(path, { force: true }),
-    () => withBalancedPool(path, poolBytes, work),
-  );
+  let timer: NodeJS.Timeout | undefined;
+  const remove = async (): Promise<void> => {
+    clearInterval(timer);
+    await pendingGrowth;
+    rmSync(path, { force: true });
+  };
+  return withCleanUp(remove, async () => {
+    const count = Math.floor(poolBytes / HUGE_PAGE_BYTES);
+    await run('dd', ['if=/dev/zero', `of=${path}`, `bs=${HUGE_PAGE_BYTES}`, `count=${count}`]);
+    timer = startBalancing(path, count * HUGE_PAGE_BYTES);
+    return await work();
+  });
 }
 
-async function withBalancedPool<T>(
-  path: string,
-  poolBytes: number,
-  work: () => Promise<T>,
-): Promise<T> {
-  const count = Math.floor(poolBytes / HUGE_PAGE_BYTES);
-  await run('dd', ['if=/dev/zero', `of=${path}`, `bs=${HUGE_PAGE_BYTES}`, `count=${count}`]);
+function startBalancing(path: string, mostBytes: number): NodeJS.Timeout {
   const levelBytes = freemem();
-  const mostBytes = count * HUGE_PAGE_BYTES;
   let sizeBytes = mostBytes;
   const balance = (): void => {
     if (pendingGrowth !== null) return;
@@ -81,11 +82,5 @@ async function withBalancedPool<T>(
       });
     }
   };
-  const timer = setInterval(balance, BALANCE_EVERY_MS);
-  try {
-    return await work();
-  } finally {
-    clearInterval(timer);
-    await pendingGrowth;
-  }
+  return setInterval(balance, BALANCE_EVERY_MS);
 }
