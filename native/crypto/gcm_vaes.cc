@@ -162,7 +162,9 @@ class VaesCipher final : public GcmCipher {
 
   bool Check(const uint8_t* tag) override {
     uint8_t expected[kAuthTagBytes];
-    return Tag(expected) && CRYPTO_memcmp(expected, tag, kAuthTagBytes) == 0;
+    const bool matches = Tag(expected) && CRYPTO_memcmp(expected, tag, kAuthTagBytes) == 0;
+    OPENSSL_cleanse(expected, sizeof expected);
+    return matches;
   }
 
  private:
