@@ -1,7 +1,6 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
 import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
-import type { TargetImage } from '../ports/vmm/disk-images.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
 import { DEFAULT_DIRECT_UNDER_KVM } from '../ports/vmm/host.ts';
 import { systemClock } from '../system/clock.ts';
@@ -38,7 +37,7 @@ import { filesNeededOnArrival } from './qemu/startup/needed-files.ts';
 import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { readCommandLine } from './vmm/command-line.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
-import { realDiskHost } from './vmm/disks/images/host.ts';
+import { realDiskHost, reservedTargetsOf } from './vmm/disks/images/host.ts';
 import { commandLine, socketListenerPid, workingDirectoryOf } from './vmm/find-process.ts';
 import { requireNeeds } from './vmm/host/needs.ts';
 import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
@@ -185,7 +184,7 @@ export function qemuHypervisor(
   const { network, memoryOvercommit } = options;
   const host = { dataDir, qemu, directUnderKvm, network, memoryOvercommit };
   void PendingCommands.of(dataDir).recover((message) => options.logger?.warn(message));
-  const reserved = new Set<TargetImage>();
+  const reserved = reservedTargetsOf(dataDir);
   return new QemuHypervisor({
     launcher: new RealLauncher(host),
     clock: systemClock(),

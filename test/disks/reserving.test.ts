@@ -63,15 +63,20 @@ test('a path that one migration has chosen is refused to another, before it has 
   assert.match(await reserve('web'), /another migration uses that path/);
 });
 
-test('a file that appears at the chosen path is neither emptied nor deleted', async (context) => {
-  const { file, reservedTargets, reserve, during, states } = destination(context);
-  during('prepare', () => fs.writeFileSync(file, 'precious'));
-  assert.match(await reserve(), /changed while it was being reserved/);
-  assert.deepEqual(
-    [fs.readFileSync(file, 'utf8'), states(), reservedTargets.size],
-    ['precious', [], 0],
-  );
-});
+for (const [step, what] of [
+  ['prepare', 'appears at the chosen path'],
+  ['writeAll', 'is written to while it is recorded'],
+] as const) {
+  test(`a file that ${what} is neither emptied nor deleted`, async (context) => {
+    const { file, reservedTargets, reserve, during, states } = destination(context);
+    during(step, () => fs.writeFileSync(file, 'precious'));
+    assert.match(await reserve(), /changed while it was being reserved/);
+    assert.deepEqual(
+      [fs.readFileSync(file, 'utf8'), states(), reservedTargets.size],
+      ['precious', [], 0],
+    );
+  });
+}
 
 test('an image that a process opens while its record is written is refused, and keeps its old record', async (context) => {
   const { file, files, records, reserve, during, states } = destination(context);

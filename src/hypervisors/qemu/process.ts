@@ -160,7 +160,8 @@ export class RealQemuProcess implements QemuProcess {
     completeFromPromise(async () => {
       await toPromise<void>((killed) => processControl.kill(this.reference, killed));
       this.#disconnect();
-      await rm(this.runDirectory, { recursive: true, force: true });
+      // This can wait for a busy disk, and a late record can appear meanwhile.
+      await rm(this.runDirectory, { recursive: true, force: true, maxRetries: 3 });
     }, done);
   }
 

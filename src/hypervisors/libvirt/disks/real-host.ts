@@ -3,7 +3,6 @@
 import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { DomainDiskHost, ReadOnlyFileComparer } from '../../../ports/libvirt/disks.ts';
-import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -16,7 +15,7 @@ import {
 } from '../../vmm/disks/contents/lost-files.ts';
 import { describeNamedFiles } from '../../vmm/disks/contents/named-files.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
-import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
+import { realDiskHost, realProcessDisks, reservedTargetsOf } from '../../vmm/disks/images/host.ts';
 import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
 import { commandLine } from '../../vmm/find-process.ts';
 import { parseDrives } from '../../vmm/inventory.ts';
@@ -24,11 +23,9 @@ import { parseDrives } from '../../vmm/inventory.ts';
 /** libvirtd gives this directory to the user that it runs QEMU as. */
 const QEMU_HOME = '/var/lib/libvirt/qemu';
 
-export function realDomainDiskHost(
-  host: ImageHost,
-  reserved: Set<TargetImage> = new Set(),
-): DomainDiskHost {
+export function realDomainDiskHost(host: ImageHost): DomainDiskHost {
   const disks = realDiskHost(host);
+  const reserved = reservedTargetsOf(host.dataDir);
   return {
     ...disks,
     openWriter: (target, digestKey, done) =>

@@ -5,26 +5,11 @@ import type { Closable } from '../../../ports/vmm/disk-host.ts';
 import type { ImageStore } from '../../../ports/vmm/disk-images.ts';
 import type { ImageChange, RecordWrite } from '../../../protocols/vmm/disks/records.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { attempt, call, type Steps } from '../../../util/steps.ts';
+import { attempt } from '../../../util/steps.ts';
 
 /** Throws at the first change that fails. */
 export function applyImageChanges(store: ImageStore, changes: readonly ImageChange[]): void {
   for (const change of changes) applyChange(store, change);
-}
-
-/** As `applyImageChanges`, but the agent goes on working while each change becomes durable. */
-export function* applyImageChangesInSteps(
-  store: ImageStore,
-  changes: readonly ImageChange[],
-): Steps<void> {
-  const { files, records } = store;
-  for (const change of changes) {
-    if (change.type === 'writeRecord')
-      yield* call<void>((done) => records.writeAll([change.record], done));
-    else applyChange(store, change);
-    if (change.type === 'createFile')
-      yield* call<void>((done) => files.syncName(change.file, done));
-  }
 }
 
 /** For a paused VM: writes the records that `decide` returns, together and without blocking. */

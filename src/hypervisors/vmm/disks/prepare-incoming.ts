@@ -6,7 +6,12 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
-import type { ImageView, PlacedImage, TargetImage } from '../../../ports/vmm/disk-images.ts';
+import type {
+  ImageRecord,
+  ImageView,
+  PlacedImage,
+  TargetImage,
+} from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import {
   DiskPreparation,
@@ -14,6 +19,7 @@ import {
 } from '../../../protocols/vmm/disks/preparation.ts';
 import {
   dropImage,
+  type ImageChange,
   type MigrationIdentity,
   releaseImage,
   reserveImage,
@@ -37,7 +43,7 @@ import {
 
 import { attempt, call, callCatching, runSteps, type Steps } from '../../../util/steps.ts';
 import { forAllDisksSettled } from './fan-out.ts';
-import { applyImageChanges, applyImageChangesInSteps } from './image-changes.ts';
+import { applyImageChanges } from './image-changes.ts';
 import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
 import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
@@ -103,8 +109,7 @@ class IncomingPreparation {
   readonly #machine: DiskPreparation;
   readonly #migration: MigrationIdentity;
   #targets: readonly TargetImage[] = [];
-  /** The targets whose files or records may have been changed. */
-  readonly #claimedTargets: TargetImage[] = [];
+  readonly #undoByTarget = new Map<TargetImage, readonly ImageChange[]>();
   readonly #openTargets: OpenTarget[] = [];
   #targetFindings: TargetFindings = { fingerprints: new Map(), evidence: new Map() };
   #memory: IncomingMemory | null = null;
@@ -146,8 +151,8 @@ class IncomingPreparation {
         return this.#memory === null ? next(succeeded(undefined)) : this.#memory.discard(next);
       case 'unclaim':
         for (const target of this.#targets) reservedTargets.delete(target);
-        for (const target of this.#claimedTargets)
-          attempt(() => applyImageChanges(host, releaseImage(target, host.files)));
+        for (const undo of this.#undoByTarget.values())
+          attempt(() => applyImageChanges(host, undo));
         return next(succeeded(undefined));
       case 'finish':
         if (!effect.outcome.ok)
@@ -180,23 +185,32 @@ class IncomingPreparation {
       applyImageChanges(host, dropImage(file));
     this.#targets = targets;
     for (const target of targets) reservedTargets.add(target);
-    yield* this.#record(targets.filter(({ hasMedium }) => !hasMedium));
+    const chosen = targets
+      .filter(({ hasMedium }) => !hasMedium)
+      .map((target) => ({ target, found: files.inspect(target.file) }));
+    if (chosen.length > 0) yield* call<void>((done) => records.prepare(arrival.vm, done));
+    for (const { target, found } of chosen) {
+      checkTargetUntouched(target, found, files);
+      this.#undoByTarget.set(target, releaseImage(target, files));
+      for (const change of reserveImage(target, this.#migration, files)) {
+        if (change.type === 'writeRecord') yield* this.#record(target, change.record);
+        else applyImageChanges(host, [change]);
+      }
+    }
   }
 
   /** Until its record is written, nothing keeps a VM from starting on an image. */
-  *#record(targets: readonly TargetImage[]): Steps<void> {
-    if (targets.length === 0) return;
-    const { host } = this.#dependencies;
-    const { files, records } = host;
-    const chosen = targets.map((target) => ({ target, found: files.inspect(target.file) }));
-    yield* call<void>((done) => records.prepare(this.#migration.vm, done));
-    for (const { target, found } of chosen) {
-      checkTargetUntouched(target, found, files);
-      this.#claimedTargets.push(target);
-      yield* applyImageChangesInSteps(host, reserveImage(target, this.#migration, files));
-      const isEmptied = target.holds === 'zeros' && !found?.isDevice;
-      if (!isEmptied) checkTargetUntouched(target, found, files);
-    }
+  *#record(target: TargetImage, record: ImageRecord): Steps<void> {
+    const { files, records } = this.#dependencies.host;
+    const found = files.inspect(target.file);
+    const mayBeNew = target.holds === 'zeros' && !found?.isDevice;
+    if (mayBeNew) yield* call<void>((done) => files.syncName(target.file, done));
+    yield* call<void>((done) => records.writeAll([record], done));
+    const untouched = attempt(() => checkTargetUntouched(target, found, files));
+    if (untouched.ok) return;
+    // The file is somebody else's now, and must stay.
+    this.#undoByTarget.set(target, releaseImage({ ...target, holds: 'unknown' }, files));
+    throw untouched.error;
   }
 
   #open(target: TargetImage): void {

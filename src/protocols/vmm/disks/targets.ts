@@ -119,7 +119,8 @@ export function checkTargetUntouched(
   files: ImageFileQueries,
 ): void {
   const now = files.inspect(file);
-  if (now?.writtenMs !== found?.writtenMs || (now?.isBusy && !found?.isBusy))
+  const isWritten = now?.writtenMs !== found?.writtenMs || now?.fileBytes !== found?.fileBytes;
+  if (isWritten || (now?.isBusy && !found?.isBusy))
     throw unsuitableTargetError(disk, file, 'it changed while it was being reserved');
 }
 

@@ -6,6 +6,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/vmm/disk-host.ts';
+import type { TargetImage } from '../../../../ports/vmm/disk-images.ts';
 import { succeeded } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import { openFdPathsOf } from '../../../image-files.ts';
@@ -18,6 +19,15 @@ import { NbdReader } from './reader.ts';
 import { ImageRecords } from './records.ts';
 import { SurveyReceiver, SurveySender } from './survey.ts';
 import { ImageWriter } from './writer.ts';
+
+const TARGETS_BY_DATA_DIRECTORY = new Map<string, Set<TargetImage>>();
+
+/** The images that an agent's migrations are writing. Its drivers share paths and space. */
+export function reservedTargetsOf(dataDir: string): Set<TargetImage> {
+  const targets = TARGETS_BY_DATA_DIRECTORY.get(dataDir) ?? new Set();
+  TARGETS_BY_DATA_DIRECTORY.set(dataDir, targets);
+  return targets;
+}
 
 export function realDiskHost(host: ImageHost): DiskHost {
   return {
