@@ -392,6 +392,10 @@ test('doctor suggests no fixes on a healthy machine', () => {
   }
 });
 
+test('doctor reports the cipher and its rate', () => {
+  assert.equal(diagnose({}).get('AES-GCM')?.value, 'OpenSSL 3.0.19, 3.0 GB/s per core');
+});
+
 test('QEMU 7.2 gets no warning if KVM works', () => {
   assert.equal(diagnose({ qemu: { ...QEMU, version: '7.2.13' } }).get('qemu')?.status, 'ok');
 });
