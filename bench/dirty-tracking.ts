@@ -9,7 +9,7 @@ import { z } from 'zod';
 import { mapGuestMemory, PAGE_BYTES } from '../src/hypervisors/memory/memory.ts';
 import { NativeMemoryGuest } from '../src/hypervisors/memory/process.ts';
 import { memoryGuest } from '../src/hypervisors/memory-guest.ts';
-import { createPageSet, createTracker } from '../src/native.ts';
+import { createDirtyTracker, createPageSet } from '../src/native.ts';
 import type { DirtyScan, DirtyTracker, DirtyTrackingBackend } from '../src/ports/memory.ts';
 import { assert } from '../src/util/assert.ts';
 import { toPromise } from '../src/util/promised.ts';
@@ -80,7 +80,7 @@ async function measure(backend: DirtyTrackingBackend, plan: Plan): Promise<Figur
     await toPromise<void>((done) => guest.pause(done));
     const region = mapGuestMemory(guest.process);
     const { pid, address } = guest.process;
-    const tracker = createTracker({ backend, pid, address: BigInt(address), region });
+    const tracker = createDirtyTracker({ backend, pid, address: BigInt(address), region });
     try {
       return await measureTracker(tracker, guest, plan);
     } finally {

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { StartNodeOptions } from '../src/api.ts';
 import { createAuthority, issueNode } from '../src/identity/authority.ts';
-import { saveNode } from '../src/identity/files.ts';
+import { saveNodeIdentity } from '../src/identity/files.ts';
 import { freePorts } from '../src/lab/free-ports.ts';
 import { assert } from '../src/util/assert.ts';
 
@@ -37,7 +37,7 @@ export class NodeProcesses<Order extends Serializable, Answer> {
         id,
         listen,
         peers: all.filter((peer) => peer.id !== id),
-        identity: saveNode(join(this.directory, id), identity),
+        identity: saveNodeIdentity(join(this.directory, id), identity),
         dataDir: join(this.directory, id, 'data'),
         group: { voters: all.map((peer) => peer.id), electionMs: 2_000 },
         linkMode: 'datacenter',

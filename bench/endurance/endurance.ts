@@ -55,14 +55,14 @@ async function endure(
     }),
   );
   const carousel = new RoundRobinMigrator(cluster);
-  await carousel.board('vm', 'a', GUEST);
+  await carousel.startVmWhenReady('vm', 'a', GUEST);
   const startedMs = performance.now();
   const share = (): number => (performance.now() - startedMs) / (seconds * 1000);
   let migrationCount = 0;
   for (let taken = 0; taken < SAMPLES.min || share() < 1; taken += 1) {
     // Complete each circle, so that the VM is on the same host at every sample.
     do {
-      const { verified } = await carousel.turn('vm', { maxDowntimeMs: TIMEOUT_MS });
+      const { verified } = await carousel.migrateToNextHost('vm', { maxDowntimeMs: TIMEOUT_MS });
       migrationCount += 1;
       assert(verified === true, `the memory of move ${migrationCount} is equal on both hosts`);
     } while (migrationCount % hosts.length > 0 || share() < (taken + 1) / SAMPLES.max);

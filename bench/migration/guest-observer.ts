@@ -35,7 +35,7 @@ export function tickObserver(serialDirectory: string): GuestObserver {
   return {
     before: async () => {
       await watch.ready();
-      watch.stopSearching();
+      watch.stopFileSearch();
       await delay(SETTLE_MS);
       watch.reset();
     },

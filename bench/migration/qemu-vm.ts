@@ -13,7 +13,7 @@ import {
   type RunningQemu,
 } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import { type LinuxGuestOptions, linuxGuest } from '../../src/lab/linux-guest.ts';
+import { type LinuxGuestOptions, prepareDemoLinuxGuest } from '../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
@@ -70,7 +70,7 @@ export interface BenchVm extends SavedVm {
 
 /** The Linux guest that writes to its memory and counts on its serial port. */
 export async function writerVm(options: LinuxGuestOptions): Promise<Omit<SavedVm, 'statePath'>> {
-  const { qemu, args } = await linuxGuest(options);
+  const { qemu, args } = await prepareDemoLinuxGuest(options);
   return { qemu, args: withOneSerialFile(args), memoryBytes: options.memoryBytes };
 }
 

@@ -35,12 +35,14 @@ export async function withTestbed<T>(work: (testbed: Testbed) => Promise<T>): Pr
   const carousel = new RoundRobinMigrator(cluster);
   const pid = cluster.pid('a');
   const migrate = async (): Promise<number> => {
-    const { verified, totalMs } = await carousel.turn('vm', { maxDowntimeMs: TIMEOUT_MS });
+    const { verified, totalMs } = await carousel.migrateToNextHost('vm', {
+      maxDowntimeMs: TIMEOUT_MS,
+    });
     assert(verified === true, 'the memory is equal on both hosts');
     return totalMs;
   };
   return withCleanUp(cluster.stop, async () => {
-    await carousel.board('vm', 'a', GUEST);
+    await carousel.startVmWhenReady('vm', 'a', GUEST);
     return work({
       pid,
       link: async () => new URL(await carousel.client('a').openPage()),

@@ -348,7 +348,9 @@ export class MigrationRun {
     const done = (outcome: Outcome<ClaimReceipt>): void => {
       if (!this.#isGone(vm)) return;
       if (!outcome.ok) {
-        return this.agents.node(this.#world.hostNamed(owner))?.adoption.giveUp(vm, true, () => {});
+        return this.agents
+          .node(this.#world.hostNamed(owner))
+          ?.adoption.giveUpOwnership(vm, true, () => {});
       }
       if (outcome.value.resumed) return;
       this.#world.sometimes('a VM was started again by another owner');

@@ -6,7 +6,7 @@ import {
   type ChunkReceiveEvent,
   type ChunkReceiver,
   type ChunkTransfer,
-  STATE_LIMITS,
+  SHARED_STATE_LIMITS,
   type StateChunk,
   type StateManifest,
   type StateName,
@@ -103,8 +103,8 @@ export class SimStateStore implements StateStore {
     return this.#promise(() => {
       const directory = this.#ensureDirectory(state);
       const chunks: StateChunk[] = [];
-      for (let at = 0; at < bytes.length; at += STATE_LIMITS.chunkBytes) {
-        const piece = new Uint8Array(bytes.subarray(at, at + STATE_LIMITS.chunkBytes));
+      for (let at = 0; at < bytes.length; at += SHARED_STATE_LIMITS.chunkBytes) {
+        const piece = new Uint8Array(bytes.subarray(at, at + SHARED_STATE_LIMITS.chunkBytes));
         const hash = sha256(piece);
         directory.chunks.set(hash, piece);
         chunks.push({ hash, sizeBytes: piece.length, storedBytes: piece.length });
@@ -158,8 +158,8 @@ export class SimStateStore implements StateStore {
   #ensureDirectory(state: StateName): StoredDirectory {
     const known = this.#directories.get(keyOf(state));
     if (known !== undefined) return known;
-    if (this.#directories.size >= STATE_LIMITS.states) {
-      const what = `${this.#host.name} is at its limit of ${STATE_LIMITS.states} shared states`;
+    if (this.#directories.size >= SHARED_STATE_LIMITS.states) {
+      const what = `${this.#host.name} is at its limit of ${SHARED_STATE_LIMITS.states} shared states`;
       throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Remove one with state.remove().' });
     }
     const directory = { manifest: null, chunks: new Map() };

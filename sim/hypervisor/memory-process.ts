@@ -69,11 +69,11 @@ export class SimMemoryProcess implements MemoryProcess {
     return new SimRegion(process.memory, () => process.catchUp());
   }
 
-  track(): DirtyTracker {
+  trackWrites(): DirtyTracker {
     return trackWrites(this.#guests, this.#process);
   }
 
-  onGone(listener: () => void): void {
+  onProcessExit(listener: () => void): void {
     const tell = (): void => {
       if (this.#isConnected) listener();
     };

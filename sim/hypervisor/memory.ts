@@ -10,7 +10,7 @@ import {
   type PageSet,
   type Region,
 } from '../../src/ports/memory.ts';
-import { compactRun } from '../../src/protocols/migration/digest-runs.ts';
+import { compactDigestRun } from '../../src/protocols/migration/digest-runs.ts';
 import { assert } from '../../src/util/assert.ts';
 
 export const PAGE_BYTES = 4096;
@@ -112,7 +112,7 @@ export function runsOf(bytes: Uint8Array): Digests {
     const isRepeat = repeatsAt(from);
     while (end < bytes.length && repeatsAt(end) === isRepeat) end += PAGE_DIGEST_BYTES;
     if (isRepeat) end += PAGE_DIGEST_BYTES;
-    runs.push(compactRun(bytes.slice(from, end)));
+    runs.push(compactDigestRun(bytes.slice(from, end)));
   }
   return runs;
 }

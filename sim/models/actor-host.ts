@@ -38,7 +38,7 @@ export function createSimActorHost(
       };
       const turn = (): void => {
         hasFired = false;
-        if (!removed && cell.turn(1)) ring();
+        if (!removed && cell.runTurn(1)) ring();
       };
       return {
         wake: ring,

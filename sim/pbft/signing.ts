@@ -5,7 +5,7 @@
 import { hash } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
 import type { MemberId } from '../../src/protocols/pbft/types.ts';
-import { isEqual } from '../../src/util/equal-bytes.ts';
+import { areBytesEqual } from '../../src/util/equal-bytes.ts';
 
 /**
  * Caches signatures by statement object. Messages are passed by reference, so signer and verifier
@@ -27,7 +27,7 @@ export function simulatedSignature(member: MemberId, statement: Uint8Array): Uin
 
 export function isSimulatedSignature({ member, statement, signature }: SignatureCheck): boolean {
   const right = simulatedSignature(member, statement);
-  return right === signature || isEqual(signature, right);
+  return right === signature || areBytesEqual(signature, right);
 }
 
 export function sha256(bytes: Uint8Array): string {

@@ -93,9 +93,9 @@ class PeerCallActor {
       case 'call':
         return this.#call(message, context);
       case 'late':
-        return this.#giveUp((call) => call.id === message.id, context);
+        return this.#failUnansweredCalls((call) => call.id === message.id, context);
       case 'linkDown':
-        return this.#giveUp((call) => call.peer === message.peer, context);
+        return this.#failUnansweredCalls((call) => call.peer === message.peer, context);
       case 'linkUp':
         return;
       case 'envelope':
@@ -125,7 +125,7 @@ class PeerCallActor {
     this.#send(peer, { id, requestJson: JSON.stringify(request), ...progressFlag }, context);
   }
 
-  #progressed(call: OutgoingCall & { readonly sentUs: number }, context: Context): void {
+  #onCallProgress(call: OutgoingCall & { readonly sentUs: number }, context: Context): void {
     const { onProgress, sentUs } = call;
     if (onProgress === undefined || context.nowUs() - sentUs > SLOW_PROCESS_WAIT_MS_MAX * 1000)
       return;
@@ -140,7 +140,7 @@ class PeerCallActor {
     if (requestJson === '') {
       const call = this.#pendingCalls.get(id);
       if (call?.peer !== peer) return;
-      if (wire.isProgress) this.#progressed(call, context);
+      if (wire.isProgress) this.#onCallProgress(call, context);
       else this.#end(call, answerFromWire(wire), context);
     } else if (this.#incomingCallCount < PENDING_CALLS_MAX) {
       this.#incomingCallCount += 1;
@@ -159,7 +159,7 @@ class PeerCallActor {
     }
   }
 
-  #giveUp(shouldFail: (call: OutgoingCall) => boolean, context: Context): void {
+  #failUnansweredCalls(shouldFail: (call: OutgoingCall) => boolean, context: Context): void {
     for (const call of [...this.#pendingCalls.values()].filter(shouldFail)) {
       this.#end(call, failed(noAnswerError(call.peer)), context);
     }

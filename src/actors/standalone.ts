@@ -77,7 +77,7 @@ export async function startStandalone(
     const members = [identity.nodeId, ...peers.map(({ id }) => id)];
     const replica = await spawn({ host, disk, links, members });
     const router = new Router(discardingActor(), links).register('replica', replica, 'lose');
-    return memberOf(replica, await connect(host, options, router), close);
+    return createStandaloneMember(replica, await connect(host, options, router), close);
   } catch (error) {
     await close();
     throw error;
@@ -109,7 +109,7 @@ function connect(
   });
 }
 
-function memberOf(
+function createStandaloneMember(
   replica: ActorRef<ReplicaCommand>,
   ports: ListeningPorts,
   close: () => Promise<void>,

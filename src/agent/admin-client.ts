@@ -283,7 +283,7 @@ export class AdminClient {
   ): Promise<MigrationReceipt> {
     const isHeld = options.hold === true || options.cutoverAt !== undefined;
     const method = isHeld ? 'migrateHeld' : 'migrate';
-    return this.#follow(method, migrateRequestToWire(guest, options), onProgress);
+    return this.#followMigration(method, migrateRequestToWire(guest, options), onProgress);
   }
 
   /** Starts a held migration, and resolves once its copy is current. The agent goes on holding it. */
@@ -301,7 +301,7 @@ export class AdminClient {
         stopFollowing.abort();
       };
       const request = migrateRequestToWire(guest, { ...options, hold: true });
-      this.#follow('migrateHeld', request, handleProgress, stopFollowing.signal).then(
+      this.#followMigration('migrateHeld', request, handleProgress, stopFollowing.signal).then(
         resolve,
         reject,
       );
@@ -312,10 +312,10 @@ export class AdminClient {
     migrationId: string,
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationReceipt> {
-    return this.#follow('cutover', { migrationId }, onProgress);
+    return this.#followMigration('cutover', { migrationId }, onProgress);
   }
 
-  #follow<M extends 'migrate' | 'migrateHeld' | 'cutover'>(
+  #followMigration<M extends 'migrate' | 'migrateHeld' | 'cutover'>(
     method: M,
     request: Sendable<Request<M>>,
     onProgress: (progress: MigrationProgress) => void,

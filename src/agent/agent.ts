@@ -15,7 +15,7 @@ import { logQuorumChanges } from './health.ts';
 import { logEvents } from './log/events.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
-import { PageAccess } from './web-ui/access.ts';
+import { WebUiAccess } from './web-ui/access.ts';
 
 export interface AgentDependencies {
   readonly startNode: (options: StartNodeOptions) => Promise<DwcpNode>;
@@ -60,11 +60,11 @@ export async function runAgent(
     if (flagsFile) stopFollowingFlags = followFlagsFile(flagsFile, node.flags, dependencies.logger);
     const { listen, operators } = config.admin;
     const { makeGuest } = dependencies;
-    const access = new PageAccess();
+    const access = new WebUiAccess();
     const openPage = (operator: string, isRevoked: () => boolean): string => {
       const { host } = config.metrics.listen;
       const urlHost = host === '0.0.0.0' ? 'localhost' : host;
-      return `http://${urlHost}:${metrics?.port}/#t=${access.invite(operator, isRevoked)}`;
+      return `http://${urlHost}:${metrics?.port}/#t=${access.createLoginSecret(operator, isRevoked)}`;
     };
     const migrations = new MigrationForwarder(node);
     const adminOptions = {

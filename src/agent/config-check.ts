@@ -5,7 +5,7 @@
 import { pino } from 'pino';
 import { checkCertificateNodeId } from '../actors/assembly/start.ts';
 import { acceptNodeOptions } from '../actors/options/accept.ts';
-import { acceptRules } from '../actors/rollout/forms.ts';
+import { parseFlagRules } from '../actors/rollout/forms.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { expiryWarnings } from '../identity/expiry.ts';
 import { nodeOptions } from './agent.ts';
@@ -18,7 +18,7 @@ export function checkConfig(config: AgentConfig): readonly string[] {
   const credentials = Credentials.load(config.identity);
   checkCertificateNodeId(acceptNodeOptions(nodeOptions(config, logger)), credentials);
   if (config.flagsFile !== undefined) {
-    const stopFollowing = followFlagsFile(config.flagsFile, { setRules: acceptRules }, logger);
+    const stopFollowing = followFlagsFile(config.flagsFile, { setRules: parseFlagRules }, logger);
     stopFollowing();
   }
   return expiryWarnings(credentials);

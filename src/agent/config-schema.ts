@@ -33,7 +33,7 @@ import { nodeId, path } from '../util/input/name.ts';
 import { byteAmount, flag, keyword } from '../util/input/number.ts';
 import { httpUrl } from '../util/input/url.ts';
 import type { Validator } from '../util/input/validator.ts';
-import { PAGE_ACTIONS, type PageAction } from './web-ui/actions.ts';
+import { WEB_UI_ACTIONS, type WebUiAction } from './web-ui/actions.ts';
 
 export interface AgentConfig {
   readonly id: string;
@@ -63,7 +63,7 @@ export interface AgentConfig {
    * `hosts` lists the host names, besides the address itself, that scrapers and browsers may use.
    */
   readonly metrics: { readonly listen: HostPort; readonly hosts: readonly string[] };
-  readonly page?: { readonly actions: readonly PageAction[] };
+  readonly page?: { readonly actions: readonly WebUiAction[] };
   readonly traces?: { readonly endpoint?: string | undefined };
   /** Rules for feature flags, read again when the file changes. */
   readonly flagsFile?: string | undefined;
@@ -137,7 +137,7 @@ const labelSchema = z
 
 const accountsSchema = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
 
-const cacheBytes = byteAmount('a size from 1MiB to 16TiB, such as 4GiB', {
+const cacheBytesSchema = byteAmount('a size from 1MiB to 16TiB, such as 4GiB', {
   min: 2 ** 20,
   max: 2 ** 44,
 });
@@ -252,7 +252,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     })
     .prefault({}),
   page: z
-    .strictObject({ actions: z.array(schemaFromValidator(keyword(PAGE_ACTIONS))).default([]) })
+    .strictObject({ actions: z.array(schemaFromValidator(keyword(WEB_UI_ACTIONS))).default([]) })
     .prefault({}),
   traces: z.strictObject({ endpoint: schemaFromValidator(httpUrl).optional() }).prefault({}),
   flagsFile: schemaFromValidator(path).optional(),
@@ -347,7 +347,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
   cache: z
     .strictObject({
       dir: schemaFromValidator(path),
-      maxBytes: schemaFromValidator(cacheBytes),
+      maxBytes: schemaFromValidator(cacheBytesSchema),
       secretFile: schemaFromValidator(path),
     })
     .nullable()

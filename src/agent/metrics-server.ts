@@ -12,7 +12,7 @@ import { healthOf } from './health.ts';
 import { collectAgentMetrics } from './metrics.ts';
 import { TraceExporter } from './telemetry/otlp.ts';
 import { isAllowedHostHeader } from './web-ui/host-check.ts';
-import { Page, type PageOptions } from './web-ui/page.ts';
+import { WebUi, type WebUiOptions } from './web-ui/page.ts';
 
 const REQUEST_TIMEOUT_MS = 10_000;
 const CONNECTIONS_MAX = 64;
@@ -26,7 +26,7 @@ export interface MetricsServer {
  * If `hosts` is not empty, `/metrics` and `/health` refuse requests with an unknown Host header, as
  * the web UI does.
  */
-export interface MetricsOptions extends PageOptions {
+export interface MetricsOptions extends WebUiOptions {
   /** The URL of an OpenTelemetry collector. Without it, no spans are recorded. */
   readonly tracesEndpoint?: string | undefined;
 }
@@ -38,7 +38,7 @@ export async function startMetricsServer(
 ): Promise<MetricsServer> {
   const { hosts = [], logger, tracesEndpoint } = options;
   const metrics = collectAgentMetrics(node, logger);
-  const page = new Page(node, options);
+  const page = new WebUi(node, options);
   let hasWarned = false;
   const isHostRefused = ({ headers, socket }: IncomingMessage): boolean => {
     if (isAllowedHostHeader(headers.host, socket.localAddress, hosts)) return false;

@@ -13,7 +13,7 @@ import { addFleetSeries } from './telemetry/fleet.ts';
 import { gauge } from './telemetry/gauge.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
 import { addProcessSeries } from './telemetry/process.ts';
-import { addTotalCounters } from './telemetry/totals.ts';
+import { mirrorGaugesAsCounters } from './telemetry/totals.ts';
 import { addTrustSeries } from './telemetry/trust.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
@@ -46,7 +46,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addEngineSeries(registry, node);
   addRunningMigrationSeries(registry, node);
   addFlagSeries(registry, node);
-  addTotalCounters(registry);
+  mirrorGaugesAsCounters(registry);
   const subscription = countEvents(registry, node);
   subscription.add(countAnomalies(registry, node, logger));
   subscription.add(stopSampling);

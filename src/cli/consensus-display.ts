@@ -6,9 +6,9 @@ import type { ClusterView } from '../ports/group/ownership.ts';
 export function describeConsensus(consensus: GroupConsensus | undefined): readonly string[] {
   if (consensus === undefined) return [];
   const { engine, era, sinceMs, why, motions: proposals, reputes } = consensus;
-  const since = sinceMs === null ? '' : `, since ${new Date(sinceMs).toJSON()}`;
+  const sinceSuffix = sinceMs === null ? '' : `, since ${new Date(sinceMs).toJSON()}`;
   const lines = [
-    `consensus ${engine}, era ${era}${since}: ${why}`,
+    `consensus ${engine}, era ${era}${sinceSuffix}: ${why}`,
     ...proposals.map(({ what, by, needed }) => {
       const next =
         by.length < needed

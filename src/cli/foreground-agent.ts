@@ -17,7 +17,7 @@ export function runInForeground(
   };
   const logFormat = options.json ? 'json' : undefined;
   return new Promise((_, reject) => {
-    const launcher = { loadLibrary: load, logFormat, onReady, onHalt: reject } as const;
-    launchAgent({ config: options.config, manageProcess: true }, launcher).catch(reject);
+    const launchHooks = { loadLibrary: load, logFormat, onReady, onHalt: reject } as const;
+    launchAgent({ config: options.config, manageProcess: true }, launchHooks).catch(reject);
   });
 }

@@ -75,11 +75,11 @@ function hasVmProcess(): boolean {
 /** A domain's power button needs libvirt's daemon, which its socket cannot start any more. */
 function startLibvirt(): void {
   if (!HOST_FILES.listDirectory('/run/libvirt/qemu').some((name) => name.endsWith('.xml'))) return;
-  const succeeds = (...args: readonly string[]): boolean =>
+  const systemctlSucceeds = (...args: readonly string[]): boolean =>
     spawnSync('systemctl', args, { timeout: SERVICE_START_TIMEOUT_MS }).status === 0;
-  if (succeeds('is-active', 'libvirtd', 'virtqemud')) return;
-  const daemon = succeeds('is-enabled', 'virtqemud.socket') ? 'virtqemud' : 'libvirtd';
-  const isStarted = succeeds('start', '--job-mode=ignore-dependencies', daemon);
+  if (systemctlSucceeds('is-active', 'libvirtd', 'virtqemud')) return;
+  const daemon = systemctlSucceeds('is-enabled', 'virtqemud.socket') ? 'virtqemud' : 'libvirtd';
+  const isStarted = systemctlSucceeds('start', '--job-mode=ignore-dependencies', daemon);
   reportStep(
     `${isStarted ? 'started' : 'cannot start'} ${daemon}, which the domains need to shut down`,
   );

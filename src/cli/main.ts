@@ -110,9 +110,9 @@ export function buildProgram(): Command {
     .showHelpAfterError(false)
     .exitOverride()
     .configureOutput({ outputError: () => {} });
-  for (const [heading, adders] of Object.entries(COMMAND_GROUPS)) {
+  for (const [heading, commandAdders] of Object.entries(COMMAND_GROUPS)) {
     program.commandsGroup(heading);
-    for (const add of adders) add(program);
+    for (const add of commandAdders) add(program);
   }
   program.commandsGroup('Help:').helpCommand('help [command]', 'show the help of a command');
   return program;

@@ -83,10 +83,10 @@ function describeDeadline(plan: Plan, now: Date): readonly string[] {
 function describePlanDuration(migrations: readonly PlannedMove[]): string {
   const latestOf = (key: 'endMs' | 'latestEndMs'): number =>
     Math.max(...migrations.map(({ estimate }) => estimate?.[key] ?? Number.POSITIVE_INFINITY));
-  const spans = [latestOf('endMs'), latestOf('latestEndMs')]
+  const durationTexts = [latestOf('endMs'), latestOf('latestEndMs')]
     .filter(Number.isFinite)
     .map(formatDuration);
-  return spans.length === 0 ? '' : ` in ${[...new Set(spans)].join(' to ')}`;
+  return durationTexts.length === 0 ? '' : ` in ${[...new Set(durationTexts)].join(' to ')}`;
 }
 
 function formatTimeOffset(ms: number | null = null): string {

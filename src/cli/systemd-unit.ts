@@ -33,7 +33,7 @@ export const PACKAGED_UNIT_DIRECTORY = '/usr/lib/systemd/system';
  */
 export function systemdFiles(files: ServicePaths): Readonly<Record<string, string>> {
   return {
-    [AGENT_UNIT]: systemdUnit(files),
+    [AGENT_UNIT]: agentUnitText(files),
     ...ramUnits(quoteSystemdArg(mountScriptPath(files.program))),
     ...shutdownUnits(execLine(files, 'host', 'prepare-shutdown', '--config', files.config)),
   };
@@ -44,7 +44,7 @@ export function execLine({ node, program }: ServicePaths, ...args: string[]): st
   return [node, program, ...args].map(quoteSystemdArg).join(' ');
 }
 
-export function systemdUnit(files: ServicePaths): string {
+export function agentUnitText(files: ServicePaths): string {
   return `[Unit]
 Description=dwcp host agent
 Wants=network-online.target ${RAM_UNIT}

@@ -31,7 +31,7 @@ export function moveOutOfAgentCgroup(pid: number, done: () => void): void {
     done();
   };
   if (isManagedBySystemd()) enterSystemdScope(pid, finish);
-  else enterOwnCgroup(pid, finish);
+  else enterGuestCgroup(pid, finish);
 }
 
 /**
@@ -54,7 +54,7 @@ function enterSystemdScope(pid: number, finish: (problem: string | null) => void
   });
 }
 
-function enterOwnCgroup(pid: number, finish: (problem: string | null) => void): void {
+function enterGuestCgroup(pid: number, finish: (problem: string | null) => void): void {
   try {
     const group = createGuestCgroup(pid);
     if (group === null) return void setImmediate(finish, 'this host has no cgroup v2');

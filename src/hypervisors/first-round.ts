@@ -37,7 +37,7 @@ export class FirstRound {
   }
 
   /** For how long the average page has been tracked. */
-  get trackedUs(): number {
+  get meanTrackingAgeUs(): number {
     const sumUs = this.#sliceTrackingStartsUs.reduce((sum, atUs) => sum + atUs, 0);
     return this.#memory.host.nowUs() - sumUs / this.#sliceTrackingStartsUs.length;
   }

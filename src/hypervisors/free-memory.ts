@@ -3,7 +3,7 @@
  * high, because VMs take RAM only on first touch. Trusting it would get a VM OOM-killed.
  */
 import { DwcpError } from '../util/errors.ts';
-import { atOnce, type InterruptibleWork } from '../util/slices.ts';
+import { type InterruptibleWork, runToCompletion } from '../util/slices.ts';
 import { formatBytes } from '../util/units.ts';
 import {
   memAvailableBytes,
@@ -40,7 +40,7 @@ export function reserveMemory(bytes: number): () => void {
  * host is overcommitted.
  */
 export function freeMemoryBytes(root: string = '/'): number {
-  return atOnce(measureFreeBytes(root));
+  return runToCompletion(measureFreeBytes(root));
 }
 
 function* measureFreeBytes(root: string): InterruptibleWork<number> {
@@ -84,30 +84,30 @@ export function memoryShortageError(
     const wantedBytes = totalSizeBytes(
       ram.filter(({ hugePageBytes }) => hugePageBytes === pageBytes),
     );
-    const pooledBytes = pools.get(pageBytes) ?? 0;
-    if (pageBytes === 0 || wantedBytes <= pooledBytes) continue;
+    const poolFreeBytes = pools.get(pageBytes) ?? 0;
+    if (pageBytes === 0 || wantedBytes <= poolFreeBytes) continue;
     const requestText = `${formatBytes(wantedBytes)} in huge pages of ${formatBytes(pageBytes)}`;
-    const pages = Math.ceil((wantedBytes - pooledBytes) / pageBytes);
+    const pages = Math.ceil((wantedBytes - poolFreeBytes) / pageBytes);
     const nrHugepagesPath = `/sys/kernel/mm/hugepages/hugepages-${pageBytes / 1024}kB/nr_hugepages`;
     const hint = `Increase ${nrHugepagesPath} by ${pages} on the destination, or choose another host.`;
     return noFreeMemoryError(
       name,
       requestText,
-      `${formatBytes(pooledBytes)} of these are free on the destination`,
+      `${formatBytes(poolFreeBytes)} of these are free on the destination`,
       hint,
     );
   }
   const neededBytes = smallPagesBytes(ram);
-  const freeBytes = atOnce(committableBytes(host));
+  const freeBytes = runToCompletion(committableBytes(host));
   if (neededBytes <= freeBytes) return null;
   const overcommitText =
     memoryOvercommit === 1 ? '' : `, with its memoryOvercommit of ${memoryOvercommit}`;
   const freeText = `${formatBytes(freeBytes)} are free and unreserved on the destination${overcommitText}`;
   const hint =
     'Free memory on the destination, raise memoryOvercommit in its configuration, or choose another host.';
-  const pooledBytes = Math.max(0, ...pools.values());
-  const fitsInHugePages = pooledBytes >= neededBytes;
-  const hugePagesHint = ` Its ${formatBytes(pooledBytes)} of free huge pages can be used only by VMs configured for huge pages.`;
+  const largestPoolFreeBytes = Math.max(0, ...pools.values());
+  const fitsInHugePages = largestPoolFreeBytes >= neededBytes;
+  const hugePagesHint = ` Its ${formatBytes(largestPoolFreeBytes)} of free huge pages can be used only by VMs configured for huge pages.`;
   return noFreeMemoryError(
     name,
     formatBytes(neededBytes),

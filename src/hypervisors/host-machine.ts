@@ -9,7 +9,7 @@ import type { QemuBinary, QemuCapabilities, QemuProbe } from '../ports/vmm/host.
 import { completeFromPromise } from '../util/promised.ts';
 import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 
-const HELP_TIMEOUT_MS = 30_000;
+const QEMU_HELP_TIMEOUT_MS = 30_000;
 /**
  * How long a caller waits for QEMU to list its machine types and CPU features. It must be shorter
  * than the four seconds that the host making a placement plan waits for this host's answer.
@@ -52,7 +52,7 @@ export function qemuProbe(qemu: QemuBinary): QemuProbe {
 }
 
 function queryMachineTypes(qemu: QemuBinary): Promise<QemuCapabilities['machine']> {
-  const options = { env: { ...process.env, ...qemu.env }, timeout: HELP_TIMEOUT_MS };
+  const options = { env: { ...process.env, ...qemu.env }, timeout: QEMU_HELP_TIMEOUT_MS };
   return new Promise((resolve) => {
     execFile(qemu.binary, [...qemu.args, '-machine', 'help'], options, (error, stdout) => {
       resolve(error === null ? { machine: parseMachineTypes(stdout) } : {});

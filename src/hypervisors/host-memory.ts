@@ -86,9 +86,9 @@ export function* untouchedVmRamBytes(root: string): InterruptibleWork<number> {
 /** Most processes are the kernel's threads, of which a large host has thousands. */
 function userPids(proc: string): readonly number[] {
   // In a container, process 2 is an ordinary one.
-  const seesKernel = readTextOrEmpty(`${proc}/2/comm`) === 'kthreadd\n';
+  const seesKernelThreads = readTextOrEmpty(`${proc}/2/comm`) === 'kthreadd\n';
   const kernelThreads = new Set(
-    seesKernel ? readTextOrEmpty(`${proc}/2/task/2/children`).split(' ') : [],
+    seesKernelThreads ? readTextOrEmpty(`${proc}/2/task/2/children`).split(' ') : [],
   );
   return listDirectory(proc)
     .filter((name) => !kernelThreads.has(name))

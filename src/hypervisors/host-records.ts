@@ -36,11 +36,11 @@ export function fileChangeStampOf(path: string): string {
  * so it is held open here and closed off the event loop.
  */
 function replace(from: string, to: string): void {
-  const replaced = existsSync(to) ? attempt(() => openSync(to, 'r')) : null;
+  const replacedFileFd = existsSync(to) ? attempt(() => openSync(to, 'r')) : null;
   try {
     renameSync(from, to);
   } finally {
-    if (replaced?.ok) close(replaced.value, () => {});
+    if (replacedFileFd?.ok) close(replacedFileFd.value, () => {});
   }
 }
 

@@ -15,11 +15,11 @@ import {
   statSync,
 } from 'node:fs';
 import { type FileHandle, open, readFile } from 'node:fs/promises';
-import { inspectFile, readPieces } from '../native.ts';
+import { inspectFile, readAtOffsets } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
 import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
 
-const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
+const QCOW2_HEADER_LAYOUT = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
 const GROUP_AND_OTHER_BITS = 0o077;
 const FINGERPRINT_SAMPLE_COUNT = 64;
@@ -68,11 +68,11 @@ export function inspectImage(file: string): FoundImage | null {
 }
 
 function readQcow2Header(fd: number): FoundImage['qcow2'] {
-  const header = Buffer.alloc(QCOW2.headerBytes);
+  const header = Buffer.alloc(QCOW2_HEADER_LAYOUT.headerBytes);
   readSync(fd, header, 0, header.length, 0);
-  if (header.readUInt32BE(0) !== QCOW2.magic) return null;
-  const sizeBytes = Number(header.readBigUInt64BE(QCOW2.sizeAt));
-  return { sizeBytes, snapshots: header.readUInt32BE(QCOW2.snapshotsAt) };
+  if (header.readUInt32BE(0) !== QCOW2_HEADER_LAYOUT.magic) return null;
+  const sizeBytes = Number(header.readBigUInt64BE(QCOW2_HEADER_LAYOUT.sizeAt));
+  return { sizeBytes, snapshots: header.readUInt32BE(QCOW2_HEADER_LAYOUT.snapshotsAt) };
 }
 
 /**
@@ -131,7 +131,7 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
       { length: Math.ceil(sizeBytes / stepBytes) },
       (_, at) => at * stepBytes,
     );
-    const samples = await readPieces(handle.fd, offsets, FINGERPRINT_SAMPLE_BYTES);
+    const samples = await readAtOffsets(handle.fd, offsets, FINGERPRINT_SAMPLE_BYTES);
     return createHash('sha256').update(String(sizeBytes)).update(samples).digest('hex');
   } finally {
     await handle.close();

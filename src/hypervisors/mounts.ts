@@ -58,7 +58,7 @@ export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hyperv
     protect: (reference) => {
       hypervisor.protect?.(reference);
       // A full disk must not stop the VM. The next agent or VM tries again.
-      used.remember(nullOnError(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
+      used.recordMountsOf(nullOnError(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
     },
     removeOrphans: (keep, done) => hypervisor.removeOrphans(keep, done),
     prepareIncoming: (options, done) =>
@@ -82,7 +82,7 @@ function expectedMounts(used: UsedMounts, host: HostFiles): RemediesByMountPoint
   for (const mountPoint of used.list()) {
     remedies.set(
       mountPoint,
-      `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: rm ${shellQuote(used.fileOf(mountPoint))}`,
+      `VMs have used that mount before. Mount it on that host or, if the current files are no longer on a mount: rm ${shellQuote(used.markerFileOf(mountPoint))}`,
     );
   }
   for (const { name, type, path } of readPools(host)) {
@@ -109,10 +109,13 @@ async function findMissingMounts(
   const missingMounts = new Map<string, string>();
   for (const [mountPoint, remedy] of expected) {
     if (isMounted(typesByMountPoint.get(mountPoint))) continue;
-    const real = await resolvePathUntil(mountPoint, isAutomount);
+    const realMountPoint = await resolvePathUntil(mountPoint, isAutomount);
     // What is mounted below an automount, as in /net, comes up on its use or not at all.
-    if (!isMounted(typesByMountPoint.get(real)) && !resolve(mountPoint).startsWith(`${real}/`))
-      missingMounts.set(real, remedy);
+    if (
+      !isMounted(typesByMountPoint.get(realMountPoint)) &&
+      !resolve(mountPoint).startsWith(`${realMountPoint}/`)
+    )
+      missingMounts.set(realMountPoint, remedy);
   }
   return missingMounts;
 }

@@ -118,9 +118,9 @@ export class PageRounds {
       this.#host.later(() => done(compared));
     };
     if (this.#hasTrackingBegun || this.#isClosed) return compare();
-    this.#scan('running', (scanned) => {
-      if (!scanned.ok) return done(scanned);
-      this.#awaitSettled((settled) => (settled.ok ? compare() : done(settled)));
+    this.#scan('running', (scanOutcome) => {
+      if (!scanOutcome.ok) return done(scanOutcome);
+      this.#awaitDeviceWrites((settled) => (settled.ok ? compare() : done(settled)));
     });
   }
 
@@ -129,7 +129,7 @@ export class PageRounds {
   }
 
   /** Sends the last dirty pages. The VM and its devices must be paused. */
-  lastRound(done: Completion<RoundReport>): void {
+  sendLastRound(done: Completion<RoundReport>): void {
     this.#begin(done, true);
   }
 
@@ -179,7 +179,7 @@ export class PageRounds {
     const failure = this.#failure;
     if (failure !== null) return this.#host.later(() => done(failed(failure)));
     const startedUs = this.#host.nowUs();
-    const slices = isLast ? null : this.#firstRound();
+    const slices = isLast ? null : this.#createFirstRoundSlices();
     const round: Round = {
       done,
       startedUs,
@@ -192,17 +192,17 @@ export class PageRounds {
     this.#round = round;
     if (slices !== null) return this.#sendSlices(round, slices);
     round.unacknowledgedBatches += 1;
-    this.#scan(isLast ? 'paused' : 'running', (scanned) => {
-      if (!scanned.ok) return this.#failRound(round, scanned.error);
+    this.#scan(isLast ? 'paused' : 'running', (scanOutcome) => {
+      if (!scanOutcome.ok) return this.#failRound(round, scanOutcome.error);
       if (this.#round !== round) return;
-      round.scanUs = scanned.value.elapsedUs;
+      round.scanUs = scanOutcome.value.elapsedUs;
       if (isLast) this.#send(round, this.#dirtyPages);
-      else this.#sendWhenSettled(round, this.#dirtyPages);
+      else this.#sendAfterDeviceWrites(round, this.#dirtyPages);
     });
   }
 
   /** Null if tracking has begun already, or if the tracker can only begin with all pages at once. */
-  #firstRound(): FirstRound | null {
+  #createFirstRoundSlices(): FirstRound | null {
     const { host, tracker, isPeerEmpty } = this.#memory;
     const { trackNextSlice } = tracker;
     if (this.#hasTrackingBegun || trackNextSlice === undefined) return null;
@@ -226,20 +226,20 @@ export class PageRounds {
     round.unacknowledgedBatches += 1;
     slices.next((pages) => {
       if (!pages.ok) return this.#failRound(round, pages.error);
-      this.#sendWhenSettled(round, pages.value);
+      this.#sendAfterDeviceWrites(round, pages.value);
       this.#sendSlices(round, slices);
     });
   }
 
-  #sendWhenSettled(round: Round, pages: PageSet): void {
-    this.#awaitSettled((settled) => {
+  #sendAfterDeviceWrites(round: Round, pages: PageSet): void {
+    this.#awaitDeviceWrites((settled) => {
       if (!settled.ok) return this.#failRound(round, settled.error);
       if (this.#isClosed) return this.#failRound(round, this.aborted());
       if (this.#round === round) this.#send(round, pages);
     });
   }
 
-  #awaitSettled(done: Completion<void>): void {
+  #awaitDeviceWrites(done: Completion<void>): void {
     if (this.#memory.settle === undefined) done(succeeded(undefined));
     else this.#memory.settle(done);
   }
@@ -268,14 +268,14 @@ export class PageRounds {
       this.#round = null;
       return done(succeeded(report));
     }
-    this.#scanAfter(scanUs, (scanned) => {
-      if (!scanned.ok) return this.#failRound(round, scanned.error);
+    this.#scanAfterRound(scanUs, (scanOutcome) => {
+      if (!scanOutcome.ok) return this.#failRound(round, scanOutcome.error);
       if (this.#round !== round) return;
       this.#round = null;
       const remainingBytes = this.#dirtyPages.size() * PAGE_BYTES;
-      const trackedUs = Math.max(1, slices?.trackedUs ?? roundUs);
+      const trackedUs = Math.max(1, slices?.meanTrackingAgeUs ?? roundUs);
       this.#dirtyBytesPerSec = Math.round((remainingBytes / trackedUs) * 1e6);
-      done(succeeded({ ...report, remainingBytes, scanUs: scanned.value }));
+      done(succeeded({ ...report, remainingBytes, scanUs: scanOutcome.value }));
     });
   }
 
@@ -283,23 +283,23 @@ export class PageRounds {
    * Scans after a round, and completes with the shorter time of two scans. That one had fewer pages
    * to protect again, and the last scan protects none.
    */
-  #scanAfter(earlierScanUs: number | null, done: Completion<number>): void {
-    this.#scan('running', (scanned) => {
-      if (!scanned.ok) return done(scanned);
-      const { elapsedUs } = scanned.value;
+  #scanAfterRound(earlierScanUs: number | null, done: Completion<number>): void {
+    this.#scan('running', (scanOutcome) => {
+      if (!scanOutcome.ok) return done(scanOutcome);
+      const { elapsedUs } = scanOutcome.value;
       if (earlierScanUs === null && elapsedUs > RESCAN_THRESHOLD_US)
-        return this.#scanAfter(elapsedUs, done);
+        return this.#scanAfterRound(elapsedUs, done);
       done(succeeded(Math.min(elapsedUs, earlierScanUs ?? elapsedUs)));
     });
   }
 
   #scan(vmState: 'running' | 'paused', done: Completion<DirtyScan>): void {
     this.#hasTrackingBegun = true;
-    const scanned: Completion<DirtyScan> = (outcome) => {
+    const onScanned: Completion<DirtyScan> = (outcome) => {
       if (!outcome.ok) this.#failure = outcome.error;
       done(outcome);
     };
-    this.#memory.tracker.scan(this.#dirtyPages, vmState, this.#failIfClosed(scanned));
+    this.#memory.tracker.scan(this.#dirtyPages, vmState, this.#failIfClosed(onScanned));
   }
 
   #failIfClosed<T>(done: Completion<T>): Completion<T> {

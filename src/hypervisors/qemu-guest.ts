@@ -1,11 +1,11 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
-import type { Guest, GuestHandle, GuestHost, Hypervisor } from '../ports/hypervisor.ts';
+import type { Guest, GuestHandle, GuestHostSettings, Hypervisor } from '../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
 import { DEFAULT_DIRECT_UNDER_KVM } from '../ports/vmm/host.ts';
 import { systemClock } from '../system/clock.ts';
 import { DwcpError } from '../util/errors.ts';
-import { argument, path } from '../util/input/name.ts';
+import { commandArgument, path } from '../util/input/name.ts';
 import { listOf, validateInput } from '../util/input/validator.ts';
 import { completeFromPromise } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
@@ -39,7 +39,7 @@ import { readCommandLine } from './vmm/command-line.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
 import { realDiskHost, reservedTargetsOf } from './vmm/disks/images/host.ts';
 import { commandLine, socketListenerPid, workingDirectoryOf } from './vmm/find-process.ts';
-import { requireNeeds } from './vmm/host/needs.ts';
+import { requireHostNeedsMet } from './vmm/host/needs.ts';
 import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
 import { withExplicitHugePages } from './vmm/ram-arguments.ts';
 import { awaitStarted } from './vmm/ready.ts';
@@ -80,7 +80,7 @@ export type QemuGuestOptions = {
 /** Describes a QEMU VM for `node.adopt`. */
 export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const { name, sharedDisks = [] } = options;
-  const open = async (host: GuestHost): Promise<Guest> => {
+  const open = async (host: GuestHostSettings): Promise<Guest> => {
     const { dataDir, directUnderKvm = DEFAULT_DIRECT_UNDER_KVM, onProgress } = host;
     const runDirectory = makeRunDirectory(dataDir);
     const commonOptions = { name, sharedDisks, runDirectory, directUnderKvm };
@@ -107,8 +107,15 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const ram = new OwnRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: ArgsAndDescriptors): Promise<RunningQemu> =>
-        withConsolePortsReserved({ vm: name, args }, async (placedArgs) => {
-          const start = { vm: name, qemu, args: placedArgs, runDirectory, descriptors, onProgress };
+        withConsolePortsReserved({ vm: name, args }, async (argsWithConsoles) => {
+          const start = {
+            vm: name,
+            qemu,
+            args: argsWithConsoles,
+            runDirectory,
+            descriptors,
+            onProgress,
+          };
           const account = async () =>
             admitAccount(name, await resolveConfinement(name, args), isForeign ? qemu.allow : {});
           const argsWithTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
@@ -130,9 +137,9 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   const declareAgain: NonNullable<GuestHandle['declareAgain']> = ({ dataDir, pid }) => {
     if (socketListenerPid(options.qmpPath) !== pid) return false;
     const runningQemu = QemuRecords.in(dataDir)
-      .readable()
+      .listReadableRecords()
       .find(({ record }) => socketListenerPid(record.qmpPath) === pid);
-    runningQemu?.run.writeGuest({ ...runningQemu.record, sharedDisks });
+    runningQemu?.run.writeGuestRecord({ ...runningQemu.record, sharedDisks });
     return runningQemu !== undefined;
   };
   return { ...handle, declareAgain, adoptsProcess: true };
@@ -164,7 +171,7 @@ async function launchManagedQemu(
 
 /** Removes the run directories of dead VMs that used the same QMP socket. */
 function removeStaleRunDirectories(dataDir: string, qmpPath: string, keptDirectory: string): void {
-  for (const { run, record } of QemuRecords.in(dataDir).readable()) {
+  for (const { run, record } of QemuRecords.in(dataDir).listReadableRecords()) {
     if (run.directory !== keptDirectory && record.qmpPath === qmpPath)
       removeRunDirectory(run.directory);
   }
@@ -172,13 +179,13 @@ function removeStaleRunDirectories(dataDir: string, qmpPath: string, keptDirecto
 
 function checkOptions(options: QemuGuestOptions): void {
   if ('qmpPath' in options) validateInput(path, 'qmpPath', options.qmpPath);
-  else validateInput(listOf(argument), 'args', options.args);
+  else validateInput(listOf(commandArgument), 'args', options.args);
   validateInput(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
   if ('args' in options) checkTpmBoot(options.name, options.args, options.mayCreateTpm ?? false);
 }
 
 export function qemuHypervisor(
-  options: GuestHost & MemoryHost & { readonly logger?: { warn(message: string): void } },
+  options: GuestHostSettings & MemoryHost & { readonly logger?: { warn(message: string): void } },
 ): Hypervisor {
   const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DEFAULT_DIRECT_UNDER_KVM } = options;
   const { network, memoryOvercommit } = options;
@@ -193,7 +200,7 @@ export function qemuHypervisor(
     compareFiles: (description, done) =>
       completeFromPromise(async () => {
         checkArrivingFiles(host, description);
-        await requireNeeds(filesNeededOnArrival(description), 'migration');
+        await requireHostNeedsMet(filesNeededOnArrival(description), 'migration');
         const compared = await requireSameFiles(description, HASH_TIMEOUT_MS.migration);
         // The check for free memory follows, and looks at every VM of the host.
         await awaitOwnLoopTurn();

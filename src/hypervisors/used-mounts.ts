@@ -25,12 +25,12 @@ export class UsedMounts {
     return names.flatMap((name) => nullOnError(() => decodeURIComponent(name)) ?? []);
   }
 
-  fileOf(mountPoint: string): string {
+  markerFileOf(mountPoint: string): string {
     return join(this.#directory, encodeURIComponent(mountPoint));
   }
 
   /** `openFiles` are real paths. The mounts above and inside the data directory are dwcp's own. */
-  async remember(openFiles: readonly string[], host: HostFiles = HOST_FILES): Promise<void> {
+  async recordMountsOf(openFiles: readonly string[], host: HostFiles = HOST_FILES): Promise<void> {
     const recordedMountPoints = this.list();
     const newMountPoints = [...fileSystemTypesByMount(host).keys()]
       .filter(
@@ -47,7 +47,7 @@ export class UsedMounts {
       Math.max(0, MOUNTS_MAX - recordedMountPoints.length),
     )) {
       await mkdir(this.#directory, { recursive: true });
-      await writeFile(this.fileOf(mountPoint), '', { flush: true });
+      await writeFile(this.markerFileOf(mountPoint), '', { flush: true });
     }
   }
 }

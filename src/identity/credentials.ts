@@ -10,7 +10,12 @@ import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { type IdentityFiles, loadNode } from './files.ts';
 import type { RevocationList } from './revocation-list.ts';
-import { enforcesCrlExpiry, NONE_REVOKED, type RevokedIdentities, readRevoked } from './revoked.ts';
+import {
+  enforcesCrlExpiry,
+  NONE_REVOKED,
+  type RevokedIdentities,
+  readRevokedIdentities,
+} from './revoked.ts';
 
 export class Credentials {
   readonly #files: IdentityFiles | null;
@@ -48,7 +53,7 @@ export class Credentials {
   }
 
   /** Whether the cluster renews these credentials itself. */
-  get isRenewed(): boolean {
+  get isAutoRenewed(): boolean {
     return this.#files?.renew === true;
   }
 
@@ -82,7 +87,7 @@ export class Credentials {
    * Returns true once for each change of the revocation files. The other files are reread only by
    * `reload`.
    */
-  takeRevocationChange(): boolean {
+  pollRevocationFilesChanged(): boolean {
     const before = this.#revocationFilesVersion;
     this.#revocationFilesVersion = revocationFilesVersion(this.#files);
     return this.#revocationFilesVersion !== before;
@@ -119,7 +124,7 @@ export class Credentials {
   reloadRevoked(): void {
     if (this.#files === null) return;
     const identity = this.#identity;
-    const revoked = readRevoked(this.#files, identity.authorityPem, this.#revoked);
+    const revoked = readRevokedIdentities(this.#files, identity.authorityPem, this.#revoked);
     this.#setCredentials({ identity, revoked });
   }
 
@@ -151,7 +156,11 @@ function readCredentials(
     currentCredentials !== null && currentCredentials.identity.authorityPem === authorityPem;
   return {
     identity,
-    revoked: readRevoked(files, authorityPem, isSameAuthority ? currentCredentials.revoked : null),
+    revoked: readRevokedIdentities(
+      files,
+      authorityPem,
+      isSameAuthority ? currentCredentials.revoked : null,
+    ),
   };
 }
 

@@ -35,9 +35,9 @@ export function expiryWarnings(
   return credentials.expiries.flatMap(({ credential, untilMs }) => {
     if (untilMs - nowMs > EXPIRY_WARNING_DAYS * DAY_MS) return [];
     const [what, manualRenewalHint] = texts[credential];
-    const when = `${untilMs <= nowMs ? 'expired on' : 'is valid until'} ${new Date(untilMs).toISOString()}`;
+    const expiryText = `${untilMs <= nowMs ? 'expired on' : 'is valid until'} ${new Date(untilMs).toISOString()}`;
     return [
-      `${what} ${when}: ${credentials.isRenewed && credential !== 'ca' ? NOT_RENEWED_HINT : manualRenewalHint}`,
+      `${what} ${expiryText}: ${credentials.isAutoRenewed && credential !== 'ca' ? NOT_RENEWED_HINT : manualRenewalHint}`,
     ];
   });
 }

@@ -60,7 +60,7 @@ export function identityFiles(directory: string, nodeId: string): IdentityFiles 
 }
 
 /** Writes the node's key and certificate, and the CA's certificate, into `directory`. */
-export function saveNode(directory: string, identity: NodeIdentity): IdentityFiles {
+export function saveNodeIdentity(directory: string, identity: NodeIdentity): IdentityFiles {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const files = identityFiles(directory, identity.nodeId);
   writePemFile(files.keyFile, identity.privateKeyPem, 'w');
@@ -168,9 +168,9 @@ function readPrivateKeyFile(path: string): string {
   return text;
 }
 
-function parsePemOrThrow<T>(path: string, make: () => T): T {
+function parsePemOrThrow<T>(path: string, parse: () => T): T {
   try {
-    return make();
+    return parse();
   } catch (cause) {
     throw identityError(
       `${path} is not a PEM file of the right kind: it is damaged, or a certificate and a key were mixed up`,

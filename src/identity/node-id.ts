@@ -3,7 +3,7 @@ import { DwcpError } from '../util/errors.ts';
 import { nodeId as form } from '../util/input/name.ts';
 import { validateInput } from '../util/input/validator.ts';
 
-const URI_PREFIX = 'dwcp:node:';
+const NODE_URI_PREFIX = 'dwcp:node:';
 
 /** Node ids are restricted because they are used in actor paths, certificates and file names. */
 export function checkNodeId(nodeId: string): void {
@@ -11,7 +11,7 @@ export function checkNodeId(nodeId: string): void {
 }
 
 export function nodeUri(nodeId: string): string {
-  return `${URI_PREFIX}${nodeId}`;
+  return `${NODE_URI_PREFIX}${nodeId}`;
 }
 
 /**
@@ -21,8 +21,8 @@ export function nodeUri(nodeId: string): string {
 export function nodeIdOf(certificate: X509Certificate): string {
   const names = (certificate.subjectAltName ?? '')
     .split(', ')
-    .filter((name) => name.startsWith(`URI:${URI_PREFIX}`))
-    .map((name) => name.slice(`URI:${URI_PREFIX}`.length));
+    .filter((name) => name.startsWith(`URI:${NODE_URI_PREFIX}`))
+    .map((name) => name.slice(`URI:${NODE_URI_PREFIX}`.length));
   const nodeId = names[0];
   if (names.length !== 1 || nodeId === undefined || form.read(nodeId) === null) {
     throw new DwcpError(

@@ -53,7 +53,10 @@ export class CertificateNotary implements Notary {
     try {
       const certificateEnd =
         LENGTH_PREFIX_BYTES + Buffer.from(proof.subarray(0, LENGTH_PREFIX_BYTES)).readUInt16BE();
-      const key = this.#keyOf(host, proof.subarray(LENGTH_PREFIX_BYTES, certificateEnd));
+      const key = this.#verifiedPublicKeyOf(
+        host,
+        proof.subarray(LENGTH_PREFIX_BYTES, certificateEnd),
+      );
       return (
         key !== null && verify(hashAlgorithmFor(key), text, key, proof.subarray(certificateEnd))
       );
@@ -71,7 +74,7 @@ export class CertificateNotary implements Notary {
     });
   }
 
-  #keyOf(host: string, der: Uint8Array): KeyObject | null {
+  #verifiedPublicKeyOf(host: string, der: Uint8Array): KeyObject | null {
     const cachedKey = this.#verifiedKeyByHost.get(host);
     if (cachedKey?.der.equals(der) === true) return cachedKey.key;
     const certificate = new X509Certificate(der);

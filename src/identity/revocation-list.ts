@@ -31,7 +31,7 @@ export function readRevocationList(
   authorityPem: string,
   checksDates: boolean = true,
 ): RevocationList {
-  const signed = readSigned(path, authorityPem);
+  const signed = readSignedCrl(path, authorityPem);
   if (checksDates) checkDates(path, signed.crl);
   return toRevocationList(signed);
 }
@@ -75,8 +75,8 @@ export function checkCrlNotOlder(
 }
 
 /** Checks the signature but not the dates, so that the CA can renew an expired CRL. */
-export function readSigned(path: string, authorityPem: string): SignedCrl {
-  const list = parseCrlPem(path, readText(path));
+export function readSignedCrl(path: string, authorityPem: string): SignedCrl {
+  const list = parseCrlPem(path, readCrlText(path));
   checkSigner(path, list.crl, authorityPem);
   return list;
 }
@@ -101,7 +101,7 @@ function parseCrlPem(path: string, text: string): SignedCrl {
   }
 }
 
-function readText(path: string): string {
+function readCrlText(path: string): string {
   try {
     if (statSync(path).size > FILE_BYTES_MAX) throw invalidCrlError(path, 'is too long');
     return readFileSync(path, 'utf8');
@@ -154,7 +154,7 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
   }
   const hash = crl.signatureAlgorithm.hash?.name.replace('-', '').toLowerCase() ?? null;
   const { publicKey } = new X509Certificate(authorityPem);
-  const signed = signedPart(new Uint8Array(crl.rawData));
+  const signed = tbsCertListOf(new Uint8Array(crl.rawData));
   const isSignedByOurCa =
     crl.issuer === authority.subject &&
     verify(hash, signed, publicKey, new Uint8Array(crl.signature));
@@ -165,14 +165,14 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
  * Extracts the signed part of a DER-encoded CRL (`tbsCertList`): the first element of the outer
  * sequence, with its header. The lengths were already validated when the CRL was parsed.
  */
-function signedPart(der: Uint8Array): Uint8Array {
-  const outer = der.subarray(derHeaderBytes(der));
-  const header = derHeaderBytes(outer);
-  let bytes = outer[1] ?? 0;
+function tbsCertListOf(der: Uint8Array): Uint8Array {
+  const outerSequenceBody = der.subarray(derHeaderBytes(der));
+  const header = derHeaderBytes(outerSequenceBody);
+  let bytes = outerSequenceBody[1] ?? 0;
   if (bytes >= 0x80) {
-    bytes = outer.subarray(2, header).reduce((length, byte) => length * 256 + byte, 0);
+    bytes = outerSequenceBody.subarray(2, header).reduce((length, byte) => length * 256 + byte, 0);
   }
-  return outer.subarray(0, header + bytes);
+  return outerSequenceBody.subarray(0, header + bytes);
 }
 
 function derHeaderBytes(der: Uint8Array): number {

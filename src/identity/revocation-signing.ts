@@ -11,7 +11,12 @@ import { type Authority, importSigningKey, SIGNING_ALGORITHM } from './authority
 import { loadAuthority, replaceFile } from './files.ts';
 import { CRL_VALIDITY_DAYS } from './list-days.ts';
 import { nodeIdOf } from './node-id.ts';
-import { CRL_NUMBER_OID, CRL_PEM_LABEL, normalizeSerial, readSigned } from './revocation-list.ts';
+import {
+  CRL_NUMBER_OID,
+  CRL_PEM_LABEL,
+  normalizeSerial,
+  readSignedCrl,
+} from './revocation-list.ts';
 import { loadX509 } from './x509.ts';
 
 const x509 = loadX509();
@@ -37,8 +42,8 @@ export function crlFileOf(directory: string): string {
 /** Records the serial number, so that a node can later be revoked by name. */
 export function recordIssued(directory: string, certificatePem: string): void {
   const certificate = new X509Certificate(certificatePem);
-  const until = new Date(certificate.validTo).toISOString();
-  const line = `${normalizeSerial(certificate.serialNumber)} ${nodeIdOf(certificate)} ${until}\n`;
+  const expiryText = new Date(certificate.validTo).toISOString();
+  const line = `${normalizeSerial(certificate.serialNumber)} ${nodeIdOf(certificate)} ${expiryText}\n`;
   appendFileSync(issuedRecordPath(directory), line, { mode: 0o600 });
 }
 
@@ -50,9 +55,9 @@ export function serialsIssuedTo(directory: string, nodeId: string): readonly str
 }
 
 /** The serial numbers that need no entry any more, because every host takes them for expired. */
-function longExpiredSerials(directory: string, signedMs: number): ReadonlySet<string> {
+function longExpiredSerials(directory: string, lastCrlSignedAtMs: number): ReadonlySet<string> {
   // The last CRL must agree on the date, so that one run with a wrong clock readmits nobody.
-  const cutoffMs = Math.min(Date.now(), signedMs) - KEEP_EXPIRED_DAYS * DAY_MS;
+  const cutoffMs = Math.min(Date.now(), lastCrlSignedAtMs) - KEEP_EXPIRED_DAYS * DAY_MS;
   return new Set(
     readIssuedRecords(directory).flatMap(({ serial, untilMs }) =>
       untilMs < cutoffMs ? serial : [],
@@ -67,8 +72,8 @@ function readIssuedRecords(
   return readFileSync(issuedRecordPath(directory), 'utf8')
     .split('\n')
     .map((line) => {
-      const [serial = '', node = '', until = ''] = line.split(' ');
-      return { serial, node, untilMs: Date.parse(until) };
+      const [serial = '', node = '', expiryText = ''] = line.split(' ');
+      return { serial, node, untilMs: Date.parse(expiryText) };
     });
 }
 
@@ -76,12 +81,12 @@ function readIssuedRecords(
 export async function signNextCrl(
   directory: string,
   added: readonly string[],
-  days: number = CRL_VALIDITY_DAYS,
+  validityDays: number = CRL_VALIDITY_DAYS,
   previousNumber: bigint = 0n,
 ): Promise<CrlSigningReceipt> {
   const authority = loadAuthority(directory);
   const crlFile = crlFileOf(directory);
-  const previousCrl = existsSync(crlFile) ? readSigned(crlFile, authority.certificatePem) : null;
+  const previousCrl = existsSync(crlFile) ? readSignedCrl(crlFile, authority.certificatePem) : null;
   const expiredSerials = longExpiredSerials(directory, previousCrl?.crl.thisUpdate.getTime() ?? 0);
   const previousEntries = (previousCrl?.crl.entries ?? []).filter(
     ({ serialNumber }) => !expiredSerials.has(normalizeSerial(serialNumber)),
@@ -93,7 +98,7 @@ export async function signNextCrl(
     (serial) => !revokedSerials.has(serial) && !expiredSerials.has(serial),
   );
   const nowMs = Date.now();
-  const nextUpdate = new Date(nowMs + days * DAY_MS);
+  const nextUpdate = new Date(nowMs + validityDays * DAY_MS);
   const number =
     (previousCrl !== null && previousCrl.number > previousNumber
       ? previousCrl.number

@@ -19,7 +19,7 @@ export function watchRevocationFiles(
 ): () => void {
   const reread = (): void => {
     timer = scheduleReread();
-    if (!credentials.takeRevocationChange()) return;
+    if (!credentials.pollRevocationFilesChanged()) return;
     try {
       credentials.reloadRevoked();
     } catch (error) {

@@ -39,7 +39,7 @@ export function enforcesCrlExpiry({ renew, allowsExpiredCrl }: IdentityFiles): b
   return renew !== true && allowsExpiredCrl !== true;
 }
 
-export function readRevoked(
+export function readRevokedIdentities(
   files: IdentityFiles,
   authorityPem: string,
   currentRevoked: RevokedIdentities | null,

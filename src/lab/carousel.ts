@@ -6,7 +6,7 @@ import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { DemoCluster } from './cluster.ts';
 
-const GROUP_READY_TIMEOUT_MS = 60_000;
+const CLUSTER_READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 100;
 
 export class RoundRobinMigrator {
@@ -26,8 +26,8 @@ export class RoundRobinMigrator {
    * Starts a test VM once its host knows the cluster's leader and all links are up. After a minute
    * it tries anyway, so that the error says what is missing.
    */
-  async board(vm: string, host: string, guestOptions: object): Promise<void> {
-    const deadlineMs = performance.now() + GROUP_READY_TIMEOUT_MS;
+  async startVmWhenReady(vm: string, host: string, guestOptions: object): Promise<void> {
+    const deadlineMs = performance.now() + CLUSTER_READY_TIMEOUT_MS;
     while (performance.now() < deadlineMs) {
       const { group, peers } = await this.client(host).status();
       if (group.leader !== null && peers.every(({ connected }) => connected)) break;
@@ -37,7 +37,10 @@ export class RoundRobinMigrator {
   }
 
   /** Migrates the VM from its current host to the next one. */
-  async turn(vm: string, options: Omit<MigrateOptions, 'to'> = {}): Promise<MigrationReceipt> {
+  async migrateToNextHost(
+    vm: string,
+    options: Omit<MigrateOptions, 'to'> = {},
+  ): Promise<MigrationReceipt> {
     const hosts = [...this.#clients.keys()];
     for (const [at, host] of hosts.entries()) {
       const guests = await this.client(host).guests();

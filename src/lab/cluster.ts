@@ -12,7 +12,7 @@ import { stringify } from 'yaml';
 import { AdminClient } from '../agent/admin-client.ts';
 import { humanReadableLogLine } from '../agent/log/line.ts';
 import { type Authority, createAuthority, issueNode } from '../identity/authority.ts';
-import { saveNode } from '../identity/files.ts';
+import { saveNodeIdentity } from '../identity/files.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { DwcpError } from '../util/errors.ts';
@@ -36,7 +36,7 @@ export interface DemoCluster {
   /** Kills the agent with SIGKILL. Its VMs keep running. */
   crash(node: string): Promise<void>;
   /** Resolves when the agent's process has exited, for any reason. */
-  exited(node: string): Promise<void>;
+  waitForExit(node: string): Promise<void>;
   /** Restarts a crashed agent on its existing data directory. */
   restart(node: string): Promise<void>;
   stop(): Promise<void>;
@@ -90,7 +90,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
   const start = async (node: string): Promise<void> => {
     if (isStopping) throw startupCancelledError();
     const agent = spawnAgent({
-      program: programOf(options, node),
+      program: agentProgramOf(options, node),
       prefix: options.prefix?.(node) ?? [],
       config: configFile(directory, node),
       flags: options.flags?.(directory, node) ?? [],
@@ -104,24 +104,24 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     assert(agentPid !== undefined, `agent ${node} was started`);
     return agentPid;
   };
-  const exited = async (node: string): Promise<void> => {
+  const waitForExit = async (node: string): Promise<void> => {
     const child = agents.get(node)?.process;
     if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
     await new Promise((resolve) => child.once('exit', resolve));
   };
   const crash = (node: string): Promise<void> => {
-    const exitPromise = exited(node);
+    const exitPromise = waitForExit(node);
     agents.get(node)?.process.kill('SIGKILL');
     return exitPromise;
   };
-  let starting: Promise<unknown> = Promise.resolve();
+  let startupPromise: Promise<unknown> = Promise.resolve();
   let stopping: Promise<void> | null = null;
   const stopAll = async () => {
     isStopping = true;
     for (const client of clients.values()) client.close();
     await Promise.all([...agents.values()].map(stopAgent));
     // Wait for any agent that is still starting, since it may write to the directory removed below.
-    await starting;
+    await startupPromise;
     killLeftoverVms(directory);
     rmSync(directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 50 });
   };
@@ -151,7 +151,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
       await start(id);
       return ports[index + nodes.length] ?? 0;
     });
-    starting = Promise.allSettled(agentStarts);
+    startupPromise = Promise.allSettled(agentStarts);
     const adminPorts = await Promise.race([
       Promise.all(agentStarts),
       rejectOnAbort(options.signal),
@@ -162,14 +162,14 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
       clients.set(id, new AdminClient({ address, identity: operator, expectedNode: id }));
     }
     const dataDirs = nodes.map((id) => dataDir(directory, id));
-    return { directory, dataDirs, clients, pid, crash, exited, restart: start, stop };
+    return { directory, dataDirs, clients, pid, crash, waitForExit, restart: start, stop };
   } catch (error) {
     await stop();
     throw error;
   }
 }
 
-function programOf({ program }: DemoClusterOptions, node: string): string {
+function agentProgramOf({ program }: DemoClusterOptions, node: string): string {
   return (typeof program === 'function' ? program(node) : program) ?? DWCP_BIN_PATH;
 }
 
@@ -191,7 +191,7 @@ async function writeConfig(
   id: string,
   settings: object,
 ): Promise<void> {
-  const identity = saveNode(join(directory, id), await issueNode(authority, id));
+  const identity = saveNodeIdentity(join(directory, id), await issueNode(authority, id));
   const document = {
     id,
     log: { level: 'warn' },

@@ -18,10 +18,10 @@ let pendingExit: Promise<never> | undefined;
 export async function withCleanUp<T>(cleanUp: CleanUp, work: () => Promise<T>): Promise<T> {
   if (cleanUps.length === 0)
     for (const signal of INTERRUPT_SIGNALS) process.on(signal, onInterruptSignal);
-  let cleaning: Promise<void> | undefined;
+  let cleanUpPromise: Promise<void> | undefined;
   const cleanUpOnce = (): Promise<void> => {
-    cleaning ??= Promise.resolve().then(cleanUp);
-    return cleaning;
+    cleanUpPromise ??= Promise.resolve().then(cleanUp);
+    return cleanUpPromise;
   };
   cleanUps.push(cleanUpOnce);
   try {

@@ -35,7 +35,7 @@ export interface LinuxGuestOptions {
  * Returns the QEMU and the arguments that start the demo's Linux VM. Whatever is missing is
  * downloaded on first use.
  */
-export async function linuxGuest(
+export async function prepareDemoLinuxGuest(
   options: LinuxGuestOptions,
   accel: Accelerator = 'tcg',
 ): Promise<LinuxGuest> {

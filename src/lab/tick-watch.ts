@@ -24,7 +24,7 @@ export interface TickReport {
 }
 
 const TICK_LINE = /^tick ([0-9a-f]{8})(?: \d+)?$/;
-const SEARCH_INTERVAL_MS = 10;
+const FILE_SEARCH_INTERVAL_MS = 10;
 const READY_TIMEOUT_MS = 120_000;
 const READ_BUFFER_BYTES = 64 * 1024;
 /** Enough bytes to hold a kernel panic. */
@@ -33,14 +33,14 @@ const LINE_BYTES_MAX = 4096;
 
 export class TickWatch {
   readonly #listSerialFiles: () => readonly string[];
-  readonly #searchTimer: NodeJS.Timeout;
+  readonly #fileSearchTimer: NodeJS.Timeout;
   readonly #readers = new Map<string, SerialReader>();
   #partialLine = '';
   #lastOutput = '';
   #lastTickCount: number | null = null;
   #lastTickAtMs = 0;
   #longestGapMs = 0;
-  #fault: string | null = null;
+  #firstOutputError: string | null = null;
 
   /** `dataDirs` are the agents' data directories, in the order in which the VM runs on them. `files` lists the serial files, if they are elsewhere. */
   constructor(
@@ -48,7 +48,7 @@ export class TickWatch {
     files = (): readonly string[] => dataDirs.flatMap(serialFiles),
   ) {
     this.#listSerialFiles = files;
-    this.#searchTimer = setInterval(() => this.#findSerials(), SEARCH_INTERVAL_MS);
+    this.#fileSearchTimer = setInterval(() => this.#openNewSerialFiles(), FILE_SEARCH_INTERVAL_MS);
   }
 
   /** Resolves when the guest has booted and printed its first count. */
@@ -64,61 +64,61 @@ export class TickWatch {
           },
         );
       }
-      this.#findSerials();
-      await delay(SEARCH_INTERVAL_MS);
+      this.#openNewSerialFiles();
+      await delay(FILE_SEARCH_INTERVAL_MS);
     }
   }
 
   /** Ends the search for further serial files. Those already found report their own changes. */
-  stopSearching(): void {
-    clearInterval(this.#searchTimer);
+  stopFileSearch(): void {
+    clearInterval(this.#fileSearchTimer);
   }
 
   reset(): void {
-    this.#readAll();
+    this.#readSerialFiles();
     this.#longestGapMs = 0;
   }
 
   report(): TickReport {
-    this.#readAll();
+    this.#readSerialFiles();
     return {
       operations: this.#lastTickCount ?? 0,
       longestGapMs: this.#longestGapMs,
-      invariantHeld: this.#fault === null,
+      invariantHeld: this.#firstOutputError === null,
     };
   }
 
   /** The first error seen in the guest's output, such as a skipped counter value, or null. */
   get fault(): string | null {
-    return this.#fault;
+    return this.#firstOutputError;
   }
 
   close(): void {
-    this.stopSearching();
+    this.stopFileSearch();
     for (const reader of this.#readers.values()) reader.close();
   }
 
   /** Called for each line of the guest's serial output that is not a counter value. */
   protected onOtherLine(_line: string): void {}
 
-  #findSerials(): void {
+  #openNewSerialFiles(): void {
     for (const path of this.#listSerialFiles()) {
       if (this.#readers.has(path)) continue;
       try {
-        this.#readers.set(path, new SerialReader(path, () => this.#readAll()));
+        this.#readers.set(path, new SerialReader(path, () => this.#readSerialFiles()));
       } catch (error) {
         // A destination QEMU's directory may be removed between listing and opening it.
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
       }
     }
-    this.#readAll();
+    this.#readSerialFiles();
   }
 
   /**
    * Reads the files in the order in which the VM ran on their hosts, because the source's output
    * ends before the destination's begins.
    */
-  #readAll(): void {
+  #readSerialFiles(): void {
     for (const reader of this.#readers.values()) reader.read((text) => this.#read(text));
   }
 
@@ -127,24 +127,24 @@ export class TickWatch {
     this.#lastOutput = (this.#lastOutput + text).slice(-SERIAL_TAIL_BYTES);
     const lines = (this.#partialLine + text).split('\n');
     this.#partialLine = (lines.pop() ?? '').slice(-LINE_BYTES_MAX);
-    for (const line of lines) this.#line(line.replace('\r', ''), atMs);
+    for (const line of lines) this.#onSerialLine(line.replace('\r', ''), atMs);
   }
 
-  #line(line: string, atMs: number): void {
+  #onSerialLine(line: string, atMs: number): void {
     const digits = TICK_LINE.exec(line)?.[1];
     if (digits === undefined) {
       // Lines before the guest's first counter value are boot messages, so "tick" in one of them
       // does not indicate a truncated counter line.
-      const isFault =
+      const isErrorLine =
         line.startsWith('BAD') || (line.includes('tick') && this.#lastTickCount !== null);
-      if (isFault) this.#fault ??= `the guest said "${line}"`;
+      if (isErrorLine) this.#firstOutputError ??= `the guest said "${line}"`;
       this.onOtherLine(line);
       return;
     }
     const count = Number.parseInt(digits, 16);
     if (this.#lastTickCount !== null) {
       if (count !== this.#lastTickCount + 1)
-        this.#fault ??= `after ${this.#lastTickCount} came ${count}`;
+        this.#firstOutputError ??= `after ${this.#lastTickCount} came ${count}`;
       this.#longestGapMs = Math.max(this.#longestGapMs, atMs - this.#lastTickAtMs);
     }
     this.#lastTickCount = count;

@@ -69,7 +69,7 @@ export interface CodecAddon {
   applyDelta(page: Uint8Array, delta: Uint8Array): boolean;
 }
 
-export interface SampleOptions {
+export interface EncodeSampleOptions {
   /** The data to encode, in whole pages. The call throws if any page differs after decoding. */
   readonly pages: Uint8Array;
   readonly policy: CodecPolicy;
@@ -79,7 +79,7 @@ export interface SampleOptions {
 }
 
 /** Encodes and decodes pages as sender and receiver do, on this thread. */
-export function encodeSample(options: SampleOptions): EncodedSample {
+export function encodeSample(options: EncodeSampleOptions): EncodedSample {
   const { pages, policy, chunkBytes, wireBytesPerSec } = options;
   const { codec, level } = policy.kind === 'fixed' ? policy : { codec: 'none', level: 0 };
   return addon.encodeSample(pages, policy.kind, codec, level, chunkBytes, wireBytesPerSec);

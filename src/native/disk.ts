@@ -109,7 +109,7 @@ export class DiskImage {
    * Returns the index through which the destination finds a referenced block in this image. It is
    * the counterpart of the source's {@link createDiskContentIndex}.
    */
-  contents(secret: Uint8Array): DiskContentIndex {
+  createContentIndex(secret: Uint8Array): DiskContentIndex {
     return new addon.DiskContents(secret, this.#handle);
   }
 
@@ -174,7 +174,7 @@ export function openSharedDisks(files: readonly SharedFile[], side: SharedDisksS
 }
 
 /** Selects the disk pages to read. By default, all pages that are not zero are selected. */
-export interface WantedPages {
+export interface DiskPageSelection {
   /** Selects the pages that this dirty bitmap of QEMU's NBD export marks. */
   readonly bitmap?: string;
   /** Selects the pages whose hashes differ from the destination's, which are freed as they are used. */
@@ -183,7 +183,7 @@ export interface WantedPages {
   readonly contents?: DiskContentIndex;
 }
 
-export interface DiskReaderOptions extends WantedPages {
+export interface DiskReaderOptions extends DiskPageSelection {
   /**
    * The buffer that the disk is read into: sparse memory with one page for each page of the disk.
    */
@@ -231,7 +231,11 @@ export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
  * Reads `bytes` at each offset, or up to the end of the file, and joins the pieces. All reads are one
  * job of one thread, whereas `node:fs` would return to the event loop after each.
  */
-export function readPieces(fd: number, offsets: readonly number[], bytes: number): Promise<Buffer> {
+export function readAtOffsets(
+  fd: number,
+  offsets: readonly number[],
+  bytes: number,
+): Promise<Buffer> {
   return callStorageAsync((done) => addon.readPieces(fd, offsets, bytes, done));
 }
 

@@ -111,9 +111,7 @@ export function createRegion(options: CreateRegionOptions): NativeRegion {
  * Creates a region in transparent huge pages, on a tmpfs that has no mount point and is freed with
  * the file. Throws if this process may not mount one.
  */
-export function createTransparentRegion(
-  options: Omit<CreateRegionOptions, 'hugePageBytes'>,
-): NativeRegion {
+export function createThpRegion(options: Omit<CreateRegionOptions, 'hugePageBytes'>): NativeRegion {
   return callNative(() => addon.createTransparentRegion(options.name, options.sizeBytes));
 }
 
@@ -139,7 +137,7 @@ export function createPageSet(pageCount: number): NativePageSet {
   return callNative(() => new addon.PageSet(pageCount));
 }
 
-export interface CreateTrackerOptions {
+export interface DirtyTrackerOptions {
   /**
    * `auto` uses the kernel's dirty tracking if this machine has it, and otherwise finds changes by
    * rehashing pages.
@@ -151,7 +149,7 @@ export interface CreateTrackerOptions {
   readonly region: Region;
 }
 
-export function createTracker(options: CreateTrackerOptions): DirtyTracker {
+export function createDirtyTracker(options: DirtyTrackerOptions): DirtyTracker {
   const { backend, pid, address, region } = options;
   return toDirtyTracker(callNative(() => new addon.DirtyTracker(backend, pid, address, region)));
 }
@@ -194,11 +192,11 @@ export function trackExternalProcess({
   const tracker = callNative(() => new addon.DirtyTracker(backend, pid, where));
   return {
     ...toDirtyTracker(tracker),
-    trackNextSlice: (into, holes, done) =>
+    trackNextSlice: (into, holePolicy, done) =>
       completeFromPromise(
         () =>
           callNativeAsync<TrackedSlice>((answer) =>
-            tracker.trackNextSlice(into, holes === 'skip', answer),
+            tracker.trackNextSlice(into, holePolicy === 'skip', answer),
           ),
         done,
       ),
@@ -254,10 +252,10 @@ export function digestPages(
   firstPage: number,
   pageCount: number,
   key: DigestKey = null,
-  holes: HolePolicy = 'read',
+  holePolicy: HolePolicy = 'read',
 ): Uint8Array {
   return callNative(() =>
-    addon.digestPages(region, firstPage, pageCount, digestKeyBytes(key), holes === 'skip'),
+    addon.digestPages(region, firstPage, pageCount, digestKeyBytes(key), holePolicy === 'skip'),
   );
 }
 

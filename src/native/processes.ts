@@ -9,4 +9,4 @@ export interface ProcessAddon {
   mayShareFile(pid: number, device: string, inode: number): boolean;
 }
 
-export const processes: ProcessAddon = addon;
+export const processAddon: ProcessAddon = addon;

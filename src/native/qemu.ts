@@ -188,7 +188,7 @@ export function attachQemu(
 }
 
 /** Lets `target` read the stream from the socket `fd`, and write its pages into QEMU's `ram`. */
-export function giveConnection(
+export function attachStreamSocket(
   target: NativeQemuTarget,
   fd: number,
   ram: { readonly pid: number; readonly address: bigint; readonly memoryBytes: number },

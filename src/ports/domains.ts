@@ -112,7 +112,7 @@ export interface DomainHook {
   /** Why the last `guard` failed. Until one succeeds, no domain may start or arrive on this host. */
   readonly problem?: DwcpError | null;
   /** The UUIDs about which the installed hook asks. It lets all other domains pass. */
-  guarded(): readonly string[];
+  guardedUuids(): readonly string[];
   /** Installs the hook for these UUIDs, durably, if libvirt is installed. It need not be running. */
   guard(uuids: readonly string[], done: Completion<void>): void;
   /** Answers the hook until the returned function is called. A failure refuses the start. */
@@ -124,7 +124,7 @@ export interface LocalLibvirt {
   readonly hook: DomainHook;
   isPresent(): boolean;
   /** False only if the domain certainly has no QEMU here. It does not ask libvirtd. */
-  mayRun(name: string): boolean;
+  mayBeRunning(name: string): boolean;
   list(done: Completion<readonly DomainId[]>): void;
   /**
    * The domains that have a QEMU. A disk to which one of `paths` leads is named by that path. It does
@@ -140,7 +140,7 @@ export interface LocalLibvirt {
   /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
   readonly declareShared?: ((id: DomainId, sharedDisks: readonly string[]) => void) | undefined;
   /** Ends what an earlier agent left of an incoming domain, if its record has become readable. */
-  reviewOrphans(): void;
+  retryOrphanCleanup(): void;
   /** Why this host would not start a domain from the log's definition, or null. */
   check(name: string, spec: DomainSpec): DwcpError | null;
   /** Fails if this host lacks what `start` would need. Completes with what it may lack. */

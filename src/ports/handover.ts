@@ -60,7 +60,7 @@ export interface ProcessStorage {
   flush(files: readonly string[], done: Completion<void>): void;
   hasCephClient(): boolean;
   /** How long after a migration Ceph may still count the killed process among its clients. */
-  readonly cephForgetsAfterMs: number;
+  readonly cephStaleClientMs: number;
   /** Lets the Ceph client of the frozen process run, and nothing else. That outlives the agent. */
   runCephClient(done: Completion<void>): void;
 }

@@ -26,7 +26,12 @@ import type { StorageHandover } from './handover.ts';
 import type { DigestKey, Digests } from './memory.ts';
 import type { OpenImage } from './ownership/history.ts';
 import type { TransferProfile } from './transfer-profile.ts';
-import type { BulkLink, PageClasses, StorageReads, TransferName } from './transport.ts';
+import type {
+  BulkLink,
+  PageClasses,
+  SharedDiskReadCounters,
+  TransferIdentity,
+} from './transport.ts';
 import type { QemuSettings } from './vmm/host.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type {
@@ -145,7 +150,7 @@ export interface Guest extends Partial<PostcopyGuest> {
 }
 
 /** The host's settings for opening a guest. */
-export interface GuestHost extends QemuSettings {
+export interface GuestHostSettings extends QemuSettings {
   readonly dataDir: string;
   readonly onProgress?: OnProgress | undefined;
 }
@@ -156,7 +161,7 @@ export interface GuestHandle {
   readonly name: string;
   /** Throws a `DwcpError` for invalid options. Runs before the guest is registered or started. */
   readonly check?: () => void;
-  readonly open: (host: GuestHost) => Promise<Guest>;
+  readonly open: (host: GuestHostSettings) => Promise<Guest>;
   /** True if `open` takes over a running process. By default, `open` starts a new process. */
   readonly adoptsProcess?: boolean;
   /**
@@ -199,7 +204,7 @@ export interface PreflightOptions {
   readonly isRepeat?: boolean;
 }
 
-export interface OutgoingOptions extends TransferName, StreamSourceOptions {
+export interface OutgoingOptions extends TransferIdentity, StreamSourceOptions {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly digestKey: DigestKey;
@@ -260,7 +265,7 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    */
   throttle(percent: number, done: Completion<void>): void;
   /** Returns the current counters. Cheap, and safe to call at any time. */
-  progress(): TransferProgress & StorageReads;
+  progress(): TransferProgress & SharedDiskReadCounters;
   /**
    * Pauses the VM, confirms that nothing writes to its memory any more, and sends the remaining
    * dirty pages. For the built-in test VM it completes when all pages are acknowledged. For QEMU it
@@ -319,7 +324,7 @@ export interface TransferProgress extends PageClasses {
   readonly disks?: readonly { readonly file: string; readonly wireBytes: number }[];
 }
 
-export interface IncomingOptions extends TransferName, StreamDestinationOptions {
+export interface IncomingOptions extends TransferIdentity, StreamDestinationOptions {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly digestKey: DigestKey;

@@ -59,8 +59,8 @@ export interface MemoryProcess {
   kill(done: Completion<void>): void;
   /** Maps the guest's memory into the agent. Throws when the process is gone. */
   map(): Region;
-  track(region: Region): DirtyTracker;
+  trackWrites(region: Region): DirtyTracker;
   /** Calls `listener` when the guest's process is gone, but never after `disconnect`. */
-  onGone(listener: () => void): void;
+  onProcessExit(listener: () => void): void;
   disconnect(): void;
 }

@@ -44,7 +44,7 @@ export interface DirtyTracker {
    */
   readonly trackNextSlice?: (
     into: PageSet,
-    holes: HolePolicy,
+    holePolicy: HolePolicy,
     done: Completion<TrackedSlice>,
   ) => void;
   /**

@@ -9,8 +9,8 @@
  *   forecasts.
  * - `pbft`: the host does not initiate a switch to PBFT.
  */
-export const FLAGS = ['encoding-v3', 'direct-memory', 'prediction', 'pbft'] as const;
-export type Flag = (typeof FLAGS)[number];
+export const FEATURE_FLAGS = ['encoding-v3', 'direct-memory', 'prediction', 'pbft'] as const;
+export type Flag = (typeof FEATURE_FLAGS)[number];
 
 /**
  * One host's own rule for a feature flag. The first field that applies decides the flag's value. A

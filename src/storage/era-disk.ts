@@ -7,7 +7,7 @@
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { EngineName } from '../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
+import { call, callEach, runStepsWithoutClock, type Steps } from '../util/steps.ts';
 
 const ERA_LOG_DIRECTORY = 'log/';
 
@@ -22,7 +22,7 @@ export function openEraDisk(
   done: Completion<Disk>,
 ): void {
   if (era === 1) return openFirstEraDisk(disk, engine, done);
-  runPlainSteps(openLaterEraDisk(disk, era), done);
+  runStepsWithoutClock(openLaterEraDisk(disk, era), done);
 }
 
 function* openLaterEraDisk(disk: Disk, era: number): Steps<Disk> {

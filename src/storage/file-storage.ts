@@ -27,7 +27,7 @@ export class FileStorage implements Storage {
     const disk = new NodeDisk(dataDir, { openFilesMax: 0 });
     const records = new DiskStorage(disk);
     try {
-      await toPromise<void>((done) => records.tidy(done));
+      await toPromise<void>((done) => records.removeTemporaryFiles(done));
     } catch (error) {
       await lock.release();
       throw error;

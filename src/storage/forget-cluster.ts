@@ -6,7 +6,7 @@
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { StoredRecord } from '../ports/storage.ts';
 import type { Completion } from '../util/errors.ts';
-import { call, runPlainSteps, type Steps, tryCall } from '../util/steps.ts';
+import { call, runStepsWithoutClock, type Steps, tryCall } from '../util/steps.ts';
 import { DiskStorage } from './records.ts';
 
 /**
@@ -29,7 +29,7 @@ const FORMER_CLUSTER_DIRECTORY = 'former/';
 export const FORMER_CLUSTER_KEY = 'owner/former-cluster';
 
 export function forgetCluster(disk: Disk, rejoinKey: string, done: Completion<void>): void {
-  runPlainSteps(archiveClusterFiles(disk, rejoinKey), done);
+  runStepsWithoutClock(archiveClusterFiles(disk, rejoinKey), done);
 }
 
 function* archiveClusterFiles(disk: Disk, rejoinKey: string): Steps<void> {

@@ -30,7 +30,7 @@ const OPEN_FILES_MAX = 64;
 const READ_WITHOUT_STAT_BYTES_MAX = 64 * 1024;
 
 /** A queued write, with which the next `fdatasync` of the same file may be merged. */
-interface WaitingWrite {
+interface QueuedWrite {
   readonly name: string;
   mergedSyncDone: Completion<void> | null;
 }
@@ -53,7 +53,7 @@ export class NodeDisk implements Disk {
   readonly #changedDirectories = new Set<string>();
   readonly #queue: ((next: () => void) => void)[] = [];
   /** The last queued operation, if that is a write. */
-  #mergeableWrite: WaitingWrite | null = null;
+  #mergeableWrite: QueuedWrite | null = null;
   #isBusy = false;
   #isClosed = false;
 
@@ -65,7 +65,7 @@ export class NodeDisk implements Disk {
 
   readAt(name: string, offset: number, length: number, done: Completion<Uint8Array>): void {
     this.#enqueue<Uint8Array>(name, done, (answer) => {
-      this.#withFile(name, fs.constants.O_RDWR, (error, fd) => {
+      this.#withDescriptor(name, fs.constants.O_RDWR, (error, fd) => {
         if (error !== null && errnoOf(error) === 'ENOENT') return answer(null, new Uint8Array());
         if (error !== null) return answer(error, new Uint8Array());
         if (length <= READ_WITHOUT_STAT_BYTES_MAX) return readFully(fd, offset, length, answer);
@@ -78,7 +78,7 @@ export class NodeDisk implements Disk {
   }
 
   writeAt(name: string, offset: number, bytes: Uint8Array, done: Completion<void>): void {
-    const queuedWrite: WaitingWrite = { name, mergedSyncDone: null };
+    const queuedWrite: QueuedWrite = { name, mergedSyncDone: null };
     const finish: Completion<void> = (outcome) => {
       done(outcome);
       queuedWrite.mergedSyncDone?.(outcome);
@@ -128,8 +128,8 @@ export class NodeDisk implements Disk {
         this.#changedDirectories.add(dirname(from)).add(dirname(to));
         const fd = this.#openDescriptors.get(from);
         this.#openDescriptors.delete(from);
-        this.#forget(from, () => {
-          this.#forget(to, () => {
+        this.#closeDescriptorsOf(from, () => {
+          this.#closeDescriptorsOf(to, () => {
             if (fd !== undefined) this.#openDescriptors.set(to, fd);
             answer(null);
           });
@@ -140,7 +140,7 @@ export class NodeDisk implements Disk {
 
   remove(name: string, done: Completion<void>): void {
     this.#enqueue<void>(name, done, (answer) => {
-      this.#forget(name, () => {
+      this.#closeDescriptorsOf(name, () => {
         fs.unlink(this.#path(name), (error) => {
           if (error !== null && errnoOf(error) !== 'ENOENT') return answer(error);
           if (error === null) this.#changedDirectories.add(dirname(name));
@@ -198,7 +198,7 @@ export class NodeDisk implements Disk {
             ? this.#openDescriptors.keys()
             : this.#dsyncDescriptors.keys();
         if (name === undefined) return answer(null);
-        this.#forget(name, next);
+        this.#closeDescriptorsOf(name, next);
       };
       next();
     });
@@ -224,7 +224,7 @@ export class NodeDisk implements Disk {
   }
 
   #sync(name: string, answer: (error: Error | null) => void): void {
-    this.#withFile(name, fs.constants.O_RDWR, (error, fd) => {
+    this.#withDescriptor(name, fs.constants.O_RDWR, (error, fd) => {
       if (error !== null) return answer(errnoOf(error) === 'ENOENT' ? null : error);
       this.#syncedFiles.delete(name);
       fs.fdatasync(fd, (failure) => {
@@ -254,7 +254,7 @@ export class NodeDisk implements Disk {
   }
 
   #openForWrite(name: string, answer: FsCallback<number>): void {
-    this.#withFile(name, fs.constants.O_RDWR, (firstError, found) => {
+    this.#withDescriptor(name, fs.constants.O_RDWR, (firstError, found) => {
       if (firstError === null || errnoOf(firstError) !== 'ENOENT') return answer(firstError, found);
       this.#create(name, 0, answer);
     });
@@ -262,7 +262,7 @@ export class NodeDisk implements Disk {
 
   #create(name: string, flags: number, answer: FsCallback<number>): void {
     const create = (then: FsCallback<number>): void =>
-      this.#withFile(name, fs.constants.O_RDWR | fs.constants.O_CREAT | flags, then);
+      this.#withDescriptor(name, fs.constants.O_RDWR | fs.constants.O_CREAT | flags, then);
     this.#withParentDirectory(name, create, (error, fd) => {
       if (error === null) this.#changedDirectories.add(dirname(name));
       answer(error, fd);
@@ -277,7 +277,7 @@ export class NodeDisk implements Disk {
     return fd;
   }
 
-  #withFile(name: string, flags: number, answer: FsCallback<number>): void {
+  #withDescriptor(name: string, flags: number, answer: FsCallback<number>): void {
     const cachedFd = this.#touchDescriptor(name);
     if (cachedFd !== null) return answer(null, cachedFd);
     fs.open(this.#path(name), flags, 0o600, (error, fd) => {
@@ -287,15 +287,15 @@ export class NodeDisk implements Disk {
     });
   }
 
-  #trim(then: () => void): void {
+  #closeExcessDescriptors(then: () => void): void {
     const isFull = this.#openDescriptors.size + this.#dsyncDescriptors.size > this.#openFilesMax;
     const [oldest] =
       this.#openDescriptors.size > 0 ? this.#openDescriptors.keys() : this.#dsyncDescriptors.keys();
     if (oldest === undefined || !isFull) return then();
-    this.#forget(oldest, () => this.#trim(then));
+    this.#closeDescriptorsOf(oldest, () => this.#closeExcessDescriptors(then));
   }
 
-  #forget(name: string, then: () => void): void {
+  #closeDescriptorsOf(name: string, then: () => void): void {
     this.#syncedFiles.delete(name);
     const descriptors = this.#openDescriptors.has(name)
       ? this.#openDescriptors
@@ -304,7 +304,7 @@ export class NodeDisk implements Disk {
     if (fd === undefined) return then();
     descriptors.delete(name);
     // An error of `close` is ignored: the descriptor is gone, and durable data was synced before.
-    fs.close(fd, () => this.#forget(name, then));
+    fs.close(fd, () => this.#closeDescriptorsOf(name, then));
   }
 
   /** Runs `work`, and again if the directory of `name` had to be made first. */
@@ -348,7 +348,7 @@ export class NodeDisk implements Disk {
       }
       work((error, ...value) => {
         done(error === null ? succeeded(value[0] as T) : failed(storageError(this.#root, error)));
-        this.#trim(next);
+        this.#closeExcessDescriptors(next);
       });
     });
     if (this.#isBusy) return;

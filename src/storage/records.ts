@@ -8,7 +8,7 @@ import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Storage, StoredRecord } from '../ports/storage.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
+import { call, callEach, runStepsWithoutClock, type Steps } from '../util/steps.ts';
 import { decodeRecord, encodeRecord } from './record-format.ts';
 
 const RECORD_KEY_PATTERN = /^[a-z0-9-]+\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+$/u;
@@ -25,8 +25,8 @@ export class DiskStorage implements Storage {
   }
 
   /** Removes the temporary files of `put` calls that a crash interrupted. */
-  tidy(done: Completion<void>): void {
-    this.#run(this.#tidy(), done);
+  removeTemporaryFiles(done: Completion<void>): void {
+    this.#run(this.#removeTemporaryFiles(), done);
   }
 
   put(key: string, value: Uint8Array, done: Completion<void>): void {
@@ -44,11 +44,11 @@ export class DiskStorage implements Storage {
 
   /** Completes after the queued operations. Later calls get `ERR_DWCP_CLOSED`. */
   close(done: Completion<void>): void {
-    this.#inOrder<void>(done, (answer) => this.#emptyRead(() => answer(succeeded(undefined))));
+    this.#enqueue<void>(done, (answer) => this.#emptyRead(() => answer(succeeded(undefined))));
     this.#isClosed = true;
   }
 
-  *#tidy(): Steps<void> {
+  *#removeTemporaryFiles(): Steps<void> {
     const files = yield* call<readonly DiskFile[]>((done) => this.#disk.list('', done));
     const names = files.map(({ name }) => name).filter(isTemporaryRecord);
     yield* callEach(names, (name, done) => this.#disk.remove(name, done));
@@ -81,10 +81,10 @@ export class DiskStorage implements Storage {
   }
 
   #run<T>(steps: Steps<T>, done: Completion<T>): void {
-    this.#inOrder(done, (answer) => runPlainSteps(steps, answer));
+    this.#enqueue(done, (answer) => runStepsWithoutClock(steps, answer));
   }
 
-  #inOrder<T>(done: Completion<T>, work: (answer: Completion<T>) => void): void {
+  #enqueue<T>(done: Completion<T>, work: (answer: Completion<T>) => void): void {
     const isClosed = this.#isClosed;
     this.#queue.push((next) => {
       const answer: Completion<T> = (outcome) => {
@@ -106,7 +106,7 @@ export class DiskStorage implements Storage {
     });
     if (this.#isBusy) return;
     this.#isBusy = true;
-    this.#next();
+    this.#runNextOperation();
   }
 
   /** Performs an empty read, so that `then` is never called synchronously. */
@@ -114,10 +114,10 @@ export class DiskStorage implements Storage {
     this.#disk.readAt('nothing', 0, 0, then);
   }
 
-  #next(): void {
+  #runNextOperation(): void {
     const work = this.#queue.shift();
     if (work === undefined) this.#isBusy = false;
-    else work(() => this.#next());
+    else work(() => this.#runNextOperation());
   }
 }
 

@@ -41,13 +41,13 @@ export function runFencingCommand(
 export function powerOff(device: FenceDevice, done: Completion<void>): Kill {
   const onStatusChecked: Completion<void> = (status) =>
     done(status.ok ? status : failure(`the host is not confirmed off: ${status.error.message}`));
-  let kill = runProgram(fenceAgentInvocation(device, 'off', 0), (off) => {
-    if (off.ok)
+  let kill = runProgram(fenceAgentInvocation(device, 'off', 0), (powerOffOutcome) => {
+    if (powerOffOutcome.ok)
       kill = runProgram(
         fenceAgentInvocation(device, 'status', HOST_OFF_EXIT_CODE),
         onStatusChecked,
       );
-    else done(off);
+    else done(powerOffOutcome);
   });
   return () => kill();
 }
@@ -87,11 +87,11 @@ function runProgram(
   let output = '';
   let hasEnded = false;
   let pid: number | undefined;
-  let dismissGuard = (): void => {};
+  let dismissOrphanKiller = (): void => {};
   const end = (problem: string | null): void => {
     if (hasEnded) return;
     hasEnded = true;
-    dismissGuard();
+    dismissOrphanKiller();
     const redactedStderr = secrets.reduce((text, secret) => text.replaceAll(secret, '***'), output);
     const what = [problem, redactedStderr.trim().slice(-ERROR_TEXT_LENGTH_MAX)]
       .filter(Boolean)
@@ -113,7 +113,7 @@ function runProgram(
     });
     guard.once('error', ({ message }) => kill(message));
     guard.stdin.on('error', () => {});
-    dismissGuard = () => void guard.stdin.end(pid === undefined ? '' : '\n');
+    dismissOrphanKiller = () => void guard.stdin.end(pid === undefined ? '' : '\n');
     // A process group of its own lets the program's children be killed with it.
     const child = spawn(program, args, { stdio: ['pipe', 'ignore', 'pipe'], detached: true });
     ({ pid } = child);

@@ -9,8 +9,12 @@ const { model, seconds } = workerData as { readonly model: string; readonly seco
 const load = createRequire(import.meta.url)('highs') as () => Promise<Highs>;
 const options = { mip_rel_gap: 0, mip_abs_gap: 0.49, time_limit: seconds, output_flag: false };
 const { Status, ObjectiveValue: cost, Columns } = (await load()).solve(model, options);
-const ones = Object.entries(Columns).flatMap(([name, { Primal }]) =>
+const variablesSetToOne = Object.entries(Columns).flatMap(([name, { Primal }]) =>
   Math.round(Primal) === 1 ? name : [],
 );
-const solution: Solution = { isProven: Status === 'Optimal', cost, ones: new Set(ones) };
-parentPort?.postMessage(Number.isFinite(cost) && ones.length > 0 ? solution : null);
+const solution: Solution = {
+  isProven: Status === 'Optimal',
+  cost,
+  ones: new Set(variablesSetToOne),
+};
+parentPort?.postMessage(Number.isFinite(cost) && variablesSetToOne.length > 0 ? solution : null);

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { availableParallelism, loadavg, release, totalmem } from 'node:os';
 import type { Clock } from '../ports/clock.ts';
 import type { HostFigures } from '../ports/group/host-record.ts';
-import { atOnce, type InterruptibleWork, inSlices } from '../util/slices.ts';
+import { type InterruptibleWork, runInSlices, runToCompletion } from '../util/slices.ts';
 import { runSteps } from '../util/steps.ts';
 import { systemClock } from './clock.ts';
 
@@ -23,7 +23,7 @@ export function createHostFiguresReader(
   const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };
   const versions = { dwcp: version, node: process.versions.node, kernel: release() };
-  const recentFreeBytes = refreshedInSlices(freeMemoryBytes, clock);
+  const recentFreeBytes = cacheWithBackgroundRefresh(freeMemoryBytes, clock);
   return () => ({
     processors: availableParallelism(),
     load: loadavg()[0] ?? 0,
@@ -37,7 +37,10 @@ export function createHostFiguresReader(
 }
 
 /** Only the first call waits for the measurement. Later ones get the last that has ended. */
-function refreshedInSlices(measure: () => InterruptibleWork<number>, clock: Clock): () => number {
+function cacheWithBackgroundRefresh(
+  measure: () => InterruptibleWork<number>,
+  clock: Clock,
+): () => number {
   let bytes: number | null = null;
   let dueAtUs = Number.POSITIVE_INFINITY;
   const keep = (measuredBytes: number): number => {
@@ -46,10 +49,10 @@ function refreshedInSlices(measure: () => InterruptibleWork<number>, clock: Cloc
     return bytes;
   };
   return () => {
-    const lastBytes = bytes ?? keep(atOnce(measure()));
+    const lastBytes = bytes ?? keep(runToCompletion(measure()));
     if (clock.nowUs() < dueAtUs) return lastBytes;
     dueAtUs = Number.POSITIVE_INFINITY;
-    runSteps(clock, inSlices(clock, measure()), (measured) => {
+    runSteps(clock, runInSlices(clock, measure()), (measured) => {
       keep(measured.ok ? measured.value : lastBytes);
     });
     return lastBytes;

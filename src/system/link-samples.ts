@@ -22,7 +22,7 @@ const ROTATE_AT_BYTES = 50 * 2 ** 20;
 const TAIL_BYTES_MAX = 40_000;
 
 /** File errors are ignored, because losing samples is no reason to stop the agent. */
-export function linkSamples(directory: string): LinkBandwidthSamples {
+export function createLinkSampleStore(directory: string): LinkBandwidthSamples {
   return {
     read: (peer) => {
       try {

@@ -5,12 +5,12 @@ const HASH_SLICE_BYTES = 2 ** 19;
 
 /** The SHA-256 hash of `data`, in lower-case hex. It is a `SnapshotDigest`. */
 export const sha256Hex: ((data: Uint8Array) => string) & {
-  readonly hashIncrementally: typeof inSlices;
+  readonly hashIncrementally: typeof hashInSlices;
 } = Object.assign((data: Uint8Array) => createHash('sha256').update(data).digest('hex'), {
-  hashIncrementally: inSlices,
+  hashIncrementally: hashInSlices,
 });
 
-function inSlices(
+function hashInSlices(
   parts: readonly Uint8Array[],
   copyTarget: Uint8Array | null,
   done: (digest: string) => void,

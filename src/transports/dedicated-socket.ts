@@ -3,7 +3,7 @@ import { closeSync } from 'node:fs';
 import { sockets } from '../native.ts';
 import type { DedicatedConnection } from '../ports/transport.ts';
 
-export function dedicatedSocket(fd: number): DedicatedConnection {
+export function wrapDedicatedSocket(fd: number): DedicatedConnection {
   let isOpen = true;
   let lastCounters = sockets.socketCounters(fd);
   return {

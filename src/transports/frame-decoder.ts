@@ -35,7 +35,7 @@ export class FrameDecoder {
         this.#header.set(slice, this.#headerBytesReceived);
         this.#headerBytesReceived += slice.length;
         offset += slice.length;
-        if (this.#headerBytesReceived === HEADER_BYTES) this.#frame = this.#allocate();
+        if (this.#headerBytesReceived === HEADER_BYTES) this.#frame = this.#allocateFrame();
       }
       if (this.#frame === null) break;
       const slice = chunk.subarray(offset, offset + this.#frame.length - this.#frameBytesReceived);
@@ -51,7 +51,7 @@ export class FrameDecoder {
     return frames;
   }
 
-  #allocate(): Uint8Array {
+  #allocateFrame(): Uint8Array {
     const lengthBytes = new DataView(this.#header.buffer).getUint32(0);
     if (lengthBytes > this.#maxFrameBytes) {
       throw new DwcpError(

@@ -9,7 +9,7 @@ import { type NativePageCache, socketPair, startTranscoder } from '../native.ts'
 import type { DataInspector, LocalConnection } from '../ports/local-sockets.ts';
 import { descriptorOf } from '../util/socket-descriptor.ts';
 
-export function connectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
+export function localConnectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
   socket.on('error', () => {});
   const taps: { inner: Socket; outerFd: number }[] = [];
   return {

@@ -7,7 +7,7 @@ import { connect, createServer, type Server } from 'node:net';
 import type { NativePageCache } from '../native.ts';
 import type { LocalSockets, SocketAddress } from '../ports/local-sockets.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { connectionOf } from './local-connection.ts';
+import { localConnectionOf } from './local-connection.ts';
 import { peerUidOf } from './socket-owners.ts';
 
 const OWNER_ONLY_UMASK = 0o177;
@@ -31,7 +31,7 @@ export function createLocalSockets(options: LocalSocketsOptions): LocalSockets {
   return {
     listen: (address, onConnection, done) => {
       const server = createServer({ ...RELAY_SOCKET_OPTIONS, pauseOnConnect: true }, (socket) => {
-        const connection = connectionOf(socket, cache);
+        const connection = localConnectionOf(socket, cache);
         if ('path' in address) return onConnection(connection);
         const callerUid = peerUidOf(connection.fd);
         if (callerUid !== null && allowedUids.has(callerUid)) return onConnection(connection);
@@ -47,7 +47,7 @@ export function createLocalSockets(options: LocalSocketsOptions): LocalSockets {
       socket.once('error', (error) => done(failed(connectFailedError(address, error))));
       socket.once('connect', () => {
         socket.removeAllListeners('error');
-        done(succeeded(connectionOf(socket, cache)));
+        done(succeeded(localConnectionOf(socket, cache)));
       });
     },
   };

@@ -20,11 +20,11 @@ import type {
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
-import { dedicatedSocket } from './dedicated-socket.ts';
+import { wrapDedicatedSocket } from './dedicated-socket.ts';
 import { lastAddressOf } from './host-names.ts';
 import { engineEventError } from './native-errors.ts';
 import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
-import { nativeStorage } from './native-storage.ts';
+import { createNativeSharedStorage } from './native-storage.ts';
 
 const JOIN_MESSAGE_BYTES_MAX = 256;
 const THREADS_MAX = 64;
@@ -136,7 +136,7 @@ class NativeBulkTransport implements BulkTransport {
       id,
       options.peer,
     );
-    if (this.#hasSharedStorage) link.storage = nativeStorage(this.#engine, id);
+    if (this.#hasSharedStorage) link.storage = createNativeSharedStorage(this.#engine, id);
     if (options.keys) link.setKeys(options.keys);
     return link;
   }
@@ -252,7 +252,7 @@ class NativeBulkStream implements BulkStream {
 
   release(): DedicatedConnection | null {
     const fd = this.#engine.releaseStream(this.id);
-    return fd === null ? null : dedicatedSocket(fd);
+    return fd === null ? null : wrapDedicatedSocket(fd);
   }
 
   info(): TcpInfo | null {

@@ -48,9 +48,9 @@ import { NativePipeReader, NativePipeWriter, type PipeTransfer } from './native-
 import {
   NO_BYTE_COUNTERS,
   NO_LINK_COUNTERS,
-  NO_PATH_FACTS,
+  NO_PATH_STATS,
   NO_SEND_COUNTERS,
-  NO_TUNING,
+  NO_TUNING_PROGRESS,
 } from './zero-counters.ts';
 
 const CHUNK_BYTES_MIN = 4096;
@@ -87,13 +87,13 @@ export class NativeBulkLink implements BulkLink {
 
   constructor(
     engine: NativeEngine,
-    transfers: Map<number, Listener<EngineEvent>>,
+    transferListeners: Map<number, Listener<EngineEvent>>,
     cache: NativeContentCache | null,
     id: number,
     peer: string,
   ) {
     this.#engine = engine;
-    this.#transferListeners = transfers;
+    this.#transferListeners = transferListeners;
     this.#cache = cache;
     this.id = id;
     this.peer = peer;
@@ -146,11 +146,11 @@ export class NativeBulkLink implements BulkLink {
   }
 
   tuning(): BulkTuningProgress {
-    return this.#engine.linkTuning(this.id) ?? NO_TUNING;
+    return this.#engine.linkTuning(this.id) ?? NO_TUNING_PROGRESS;
   }
 
   pathFacts(): BulkPathStats {
-    return this.#engine.pathFacts(this.id, SAMPLED_STREAMS_MAX) ?? NO_PATH_FACTS;
+    return this.#engine.pathFacts(this.id, SAMPLED_STREAMS_MAX) ?? NO_PATH_STATS;
   }
 
   counters(): BulkLinkCounters {
@@ -203,7 +203,7 @@ export class NativeBulkLink implements BulkLink {
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
-        this.#cacheRegion(region, lastCounters.ackedBytes);
+        this.#addRegionToContentCache(region, lastCounters.ackedBytes);
       },
     };
   }
@@ -267,7 +267,7 @@ export class NativeBulkLink implements BulkLink {
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
-        this.#cacheRegion(region, lastCounters.writtenPages);
+        this.#addRegionToContentCache(region, lastCounters.writtenPages);
       },
     };
   }
@@ -341,7 +341,7 @@ export class NativeBulkLink implements BulkLink {
    * After a transfer, adds the region's pages to the content cache in the background. The cache
    * finds pages by content, so even those of a failed migration are useful.
    */
-  #cacheRegion(region: Region, transferredCount: number): void {
+  #addRegionToContentCache(region: Region, transferredCount: number): void {
     if (transferredCount > 0) this.#cache?.keep(region);
   }
 

@@ -6,10 +6,10 @@ import {
   openSharedDisks,
   type SharedDisksSide,
 } from '../native.ts';
-import type { DiskSecrets, SharedStorage, TransferName } from '../ports/transport.ts';
+import type { DiskSecrets, SharedStorage, TransferIdentity } from '../ports/transport.ts';
 
-export function nativeStorage(engine: NativeEngine, link: number): SharedStorage {
-  const share = (name: TransferName, secrets: DiskSecrets, side: SharedDisksSide) => {
+export function createNativeSharedStorage(engine: NativeEngine, link: number): SharedStorage {
+  const share = (name: TransferIdentity, secrets: DiskSecrets, side: SharedDisksSide) => {
     const files = Object.entries(secrets).map(([path, hex]) => ({
       path,
       secret: Buffer.from(hex, 'hex'),

@@ -14,10 +14,9 @@ export function rdmaUnavailableReason(): string | null {
 
 /** The first IPv4 address of an active RDMA port, or null. */
 export function rdmaAddress(): string | null {
-  const usable = rdmaPorts().ports.filter(({ state }) => state === 'active');
+  const activePorts = rdmaPorts().ports.filter(({ state }) => state === 'active');
   return (
-    usable
-      .flatMap(({ addresses }) => addresses)
-      .find((portDescriptions) => portDescriptions.includes('.')) ?? null
+    activePorts.flatMap(({ addresses }) => addresses).find((address) => address.includes('.')) ??
+    null
   );
 }

@@ -25,7 +25,7 @@ export const NO_LINK_COUNTERS: BulkLinkCounters = {
   stagingBytes: 0,
 };
 
-export const NO_TUNING: BulkTuningProgress = {
+export const NO_TUNING_PROGRESS: BulkTuningProgress = {
   chunkBytes: 0,
   streams: 0,
   effectiveStreams: 0,
@@ -33,7 +33,7 @@ export const NO_TUNING: BulkTuningProgress = {
   stallUs: 0,
 };
 
-export const NO_PATH_FACTS: BulkPathStats = {
+export const NO_PATH_STATS: BulkPathStats = {
   streams: 0,
   rttUs: 0,
   rttMinUs: 0,

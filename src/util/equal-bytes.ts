@@ -1,7 +1,7 @@
 /** From this length on, comparing four bytes at a time pays for creating two DataViews. */
 const WORD_COMPARE_BYTES_MIN = 512;
 
-export function isEqual(a: Uint8Array, b: Uint8Array): boolean {
+export function areBytesEqual(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;
   const { length } = a;
   if (length !== b.length) return false;

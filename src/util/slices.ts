@@ -21,7 +21,7 @@ export function runSlice<T>(
 }
 
 /** Work that fits into one slice makes no call, and so completes at once. */
-export function* inSlices<T>(clock: Clock, work: InterruptibleWork<T>): Steps<T> {
+export function* runInSlices<T>(clock: Clock, work: InterruptibleWork<T>): Steps<T> {
   for (;;) {
     const step = runSlice(clock, work);
     if (step.done) return step.value;
@@ -30,7 +30,7 @@ export function* inSlices<T>(clock: Clock, work: InterruptibleWork<T>): Steps<T>
 }
 
 /** For a caller that needs the result before anything else can happen. */
-export function atOnce<T>(work: InterruptibleWork<T>): T {
+export function runToCompletion<T>(work: InterruptibleWork<T>): T {
   for (;;) {
     const step = work.next();
     if (step.done) return step.value;
@@ -38,7 +38,10 @@ export function atOnce<T>(work: InterruptibleWork<T>): T {
 }
 
 /** Maps the items, with a chance to pause after each. */
-export function* mapEach<T, R>(items: Iterable<T>, map: (item: T) => R): InterruptibleWork<R[]> {
+export function* mapInterruptibly<T, R>(
+  items: Iterable<T>,
+  map: (item: T) => R,
+): InterruptibleWork<R[]> {
   const results: R[] = [];
   for (const item of items) {
     results.push(map(item));

@@ -69,7 +69,7 @@ export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>):
  * Runs steps without a clock. Only a `DwcpError` fails them, and any other exception is rethrown.
  * Steps that make no call complete at once.
  */
-export function runPlainSteps<T>(steps: Steps<T>, done: Completion<T>): void {
+export function runStepsWithoutClock<T>(steps: Steps<T>, done: Completion<T>): void {
   const resume = (outcome: Outcome<unknown>): void => {
     const next = outcomeOf(() => steps.next(outcome));
     if (!next.ok) done(next);

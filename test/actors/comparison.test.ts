@@ -20,15 +20,15 @@ const EQUAL = {
   comparedPages: 8,
   differentPages: 0,
   complete: true,
-  isKeyed: true,
-  cutShortBy: null,
+  usesKeyedDigests: true,
+  earlyEndReason: null,
   disks: [],
 };
 const compare = (found: object) =>
   summarizeVerification({ verify: 'after' } as never, { ...EQUAL, ...found }, false);
 
 test('an interrupted memory comparison is reported as unverified, with the reason, and not as a mismatch', () => {
-  const result = compare({ complete: false, cutShortBy: 'the link broke' });
+  const result = compare({ complete: false, earlyEndReason: 'the link broke' });
   assert.equal(result.verified, null);
   assert.match(result.unverifiedReason ?? '', /only 8 pages were compared: the link broke/);
   assert.equal(mismatchErrorOf({ ...RECEIPT, ...result }), null);
@@ -41,7 +41,7 @@ test('a mismatch is reported even if the memory comparison was interrupted', () 
 });
 
 test('the migration receipt names the comparison method: keyed hash, CRC-32C or none', () => {
-  const used = [{}, { isKeyed: false }, { comparedPages: 0, complete: false }];
+  const used = [{}, { usesKeyedDigests: false }, { comparedPages: 0, complete: false }];
   assert.deepEqual(
     used.map((found) => compare(found).comparison),
     ['keyed', 'crc32c', null],

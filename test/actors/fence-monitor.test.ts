@@ -10,7 +10,7 @@ import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 test('a fence agent that hangs is killed and logged once, and the warning clears when it works again', () => {
   const world = new World({ seed: 1, plan: calmPlan, hosts: ['a'], clients: [] });
   const [tested, logged]: [string[], unknown[]] = [[], []];
-  const fenceWarnings = new Map<string, string>();
+  const fenceWarningByHost = new Map<string, string>();
   let hanging = 'b';
   const monitor: FenceMonitorDependencies['monitor'] = (host, done) => {
     tested.push(host);
@@ -20,7 +20,7 @@ test('a fence agent that hangs is killed and logged once, and the warning clears
   const dependencies = {
     knowledge: { self: 'a' },
     settings: { hosts: { a: {}, b: {}, c: {} }, monitorMs: 10_000, timeoutMs: 1_000 },
-    view: { fenceWarnings },
+    view: { fenceWarningByHost },
     warn: (fields: unknown) => logged.push(fields),
     monitor,
   };
@@ -30,8 +30,8 @@ test('a fence agent that hangs is killed and logged once, and the warning clears
     .spawn(fenceMonitorActor(dependencies as unknown as FenceMonitorDependencies));
   world.run(15_000_000);
   assert.deepEqual([tested, logged], [['b', 'c', 'b', 'c'], [{ host: 'b' }]]);
-  assert.match(fenceWarnings.get('b') ?? '', /fencing\.hosts\.b: killed/);
+  assert.match(fenceWarningByHost.get('b') ?? '', /fencing\.hosts\.b: killed/);
   hanging = '';
   world.run(25_000_000);
-  assert.deepEqual([fenceWarnings.size, world.violation], [0, null]);
+  assert.deepEqual([fenceWarningByHost.size, world.violation], [0, null]);
 });

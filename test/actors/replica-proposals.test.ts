@@ -41,14 +41,14 @@ class Log {
    */
   append(data: Uint8Array, isSeen = true): void {
     const index = this.machine.appliedIndex + 1;
-    const requestId = isSeen ? this.proposals.requestOf(data) : null;
+    const requestId = isSeen ? this.proposals.pendingRequestIdOf(data) : null;
     if (requestId !== null) this.machine.proposed(requestId, index, 1);
     const settled = this.machine.apply([{ kind: 'command', index, term: 1, data }]);
     for (const { requestId: request, outcome } of settled) {
       if (outcome.kind === 'opened') this.session = outcome.session;
       this.proposals.onOutcome(request, outcome);
     }
-    if (!isSeen) this.proposals.isOvertakenBySnapshot();
+    if (!isSeen) this.proposals.onSnapshotInstalled();
   }
 
   forgetSession(): void {
@@ -59,7 +59,7 @@ class Log {
   /** Delivers the pending proposals as a lossless network and leader would. */
   settle(): void {
     for (let round = 0; round < 20 && this.proposals.count > 0; round += 1) {
-      this.proposals.sendAgain();
+      this.proposals.markAllForResend();
       for (const { data } of this.proposals.take(0)) this.append(data);
     }
     assert.equal(this.proposals.count, 0, 'everything is answered');
@@ -90,13 +90,13 @@ describe("a replica's proposals", () => {
             added += 1;
             log.add(`${added}`, added % 5 === 0 ? nowUs + 10 : null);
           } else if (act === 'take') wire.push(...log.proposals.take(nowUs));
-          else if (act === 'again') log.proposals.sendAgain();
+          else if (act === 'again') log.proposals.markAllForResend();
           else if (act === 'swallow') wire.pop();
           else if (act === 'forget') log.forgetSession();
           else if (act === 'snapshot')
             for (const { data } of wire.slice(-2)) log.append(data, false);
           else if (act === 'reject')
-            log.proposals.rejected(wire.at(-1)?.requestId ?? 0, 'notLeader');
+            log.proposals.onRejected(wire.at(-1)?.requestId ?? 0, 'notLeader');
           else if (act === 'expire') {
             log.proposals.expire(nowUs, () => new DwcpError('ERR_DWCP_NO_QUORUM', 'too late'));
           } else {
@@ -177,7 +177,7 @@ describe("a replica's proposals", () => {
     assert.ok(late);
     log.proposals.expire(5, () => new DwcpError('ERR_DWCP_NO_QUORUM', 'too late'));
     assert.ok(log.outcomes.get('late')?.ok === false);
-    log.proposals.sendAgain();
+    log.proposals.markAllForResend();
     assert.deepEqual(log.proposals.take(0), []);
     log.add('next');
     const [next] = log.proposals.take(0);

@@ -11,8 +11,8 @@ import {
 function asking(): { reports: ReceivedWarnings; launch: Readonly<Record<string, unknown>> } {
   const source = new WarningCollector();
   source.warn('from the source');
-  source.expect('limits', 'its limits', 'refuse');
-  source.expect('bitmaps', 'its bitmaps', 'warn');
+  source.expectDestinationSupport('limits', 'its limits', 'refuse');
+  source.expectDestinationSupport('bitmaps', 'its bitmaps', 'warn');
   return {
     reports: new ReceivedWarnings(JSON.stringify(source.launchFields), 'b'),
     launch: source.launchFields,
@@ -35,7 +35,7 @@ test("a destination's later notes replace its earlier ones, and each warning is 
     addWarnings(envelope, destination.replyFields);
     return reports.receiveReport(envelope);
   };
-  destination.honour(launch, ['limits', 'bitmaps', 'unasked']);
+  destination.confirmKnownExpectations(launch, ['limits', 'bitmaps', 'unasked']);
   destination.setNote('vnc', 'display 1');
   assert.deepEqual(report({ prepareReply: {} }), ['from the source']);
   destination.setNote('vnc', 'display 2');

@@ -22,7 +22,7 @@ import {
   type NodeIdentity,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
-import { saveAuthority, saveNode } from '../../src/identity/files.ts';
+import { saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
 import { signNextCrl } from '../../src/identity/revocation-signing.ts';
 import { bestTrackingBackend } from '../../src/native.ts';
 import { DwcpError, type ErrorCode } from '../../src/util/errors.ts';
@@ -239,7 +239,7 @@ test('a command whose connection breaks says that it may still take effect', asy
 
 test('a reloaded certificate is presented to new clients, and existing clients keep working', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-admin-'));
-  const files = saveNode(directory, await issueNode(authority, 'a'));
+  const files = saveNodeIdentity(directory, await issueNode(authority, 'a'));
   const credentials = Credentials.load(files);
   const own = await startAdminService({ ...options, credentials });
   const address = { host: '127.0.0.1', port: own.port };
@@ -247,7 +247,7 @@ test('a reloaded certificate is presented to new clients, and existing clients k
   try {
     await client.status();
     const before = await serialAt(own.port);
-    saveNode(directory, await issueNode(authority, 'a'));
+    saveNodeIdentity(directory, await issueNode(authority, 'a'));
     credentials.reload();
     assert.notEqual(await serialAt(own.port), before);
     const { certificatePem } = credentials.identity;
@@ -264,7 +264,7 @@ test('calls with a revoked operator certificate are refused on both existing and
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-admin-'));
   saveAuthority(directory, authority);
   const { crlFile } = await signNextCrl(directory, []);
-  const saved = saveNode(join(directory, 'a'), await issueNode(authority, 'a'));
+  const saved = saveNodeIdentity(join(directory, 'a'), await issueNode(authority, 'a'));
   const credentials = Credentials.load({ ...saved, crlFile });
   const own = await startAdminService({ ...options, credentials });
   const address = { host: '127.0.0.1', port: own.port };

@@ -9,7 +9,7 @@ import { type AgentDependencies, runAgent } from '../../src/agent/agent.ts';
 import type { AgentConfig } from '../../src/agent/config.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { saveNode } from '../../src/identity/files.ts';
+import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { FakeNode } from './fake-node.ts';
 import { MODE_RULES } from './samples.ts';
 
@@ -27,7 +27,7 @@ test('an agent starts its node from the configuration, serves admin and health r
       group: { voters: ['a'], join: false, electionMs: 600 },
       dataDir: join(directory, 'data'),
       labels: { site: 'x' },
-      identity: saveNode(directory, identity),
+      identity: saveNodeIdentity(directory, identity),
       admin: { listen: LOOPBACK, operators: [] },
       metrics: { listen: LOOPBACK, hosts: [] },
       link: {

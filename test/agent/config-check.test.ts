@@ -9,14 +9,14 @@ import { fileURLToPath } from 'node:url';
 import { loadAgentConfig, parseAgentConfig } from '../../src/agent/config.ts';
 import { checkConfig } from '../../src/agent/config-check.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { saveNode } from '../../src/identity/files.ts';
+import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { checkout } from '../tidy/source-file.ts';
 
 const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const env = { DWCP_NO_SETUP: '1', DWCP_LINK_STREAMS: '8' };
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-config-'));
 const file = join(directory, 'agent.yaml');
-const identity = saveNode(directory, await issueNode(await createAuthority(), 'a'));
+const identity = saveNodeIdentity(directory, await issueNode(await createAuthority(), 'a'));
 writeFileSync(file, JSON.stringify({ id: 'a', listen: '127.0.0.1:0', dataDir: 'data', identity }));
 after(() => rmSync(directory, { recursive: true }));
 

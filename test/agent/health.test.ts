@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { Subject } from 'rxjs';
 import { healthOf, logQuorumChanges } from '../../src/agent/health.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
-import { PageAccess } from '../../src/agent/web-ui/access.ts';
+import { WebUiAccess } from '../../src/agent/web-ui/access.ts';
 import type { NodeEvent } from '../../src/api.ts';
 import { refuseMisspelledOptions } from '../../src/hypervisors/qemu/misspelled.ts';
 import { FakeNode } from './fake-node.ts';
@@ -49,8 +49,8 @@ test('a lost quorum is logged once, and a brief election is not logged', (t) => 
 
 test("a web UI session ends when its operator's certificate is revoked", () => {
   let isRevoked = false;
-  const access = new PageAccess();
-  const session = access.enter(access.invite('ann', () => isRevoked)) ?? '';
+  const access = new WebUiAccess();
+  const session = access.redeemLoginSecret(access.createLoginSecret('ann', () => isRevoked)) ?? '';
   assert.equal(access.operatorOf(session), 'ann');
   isRevoked = true;
   assert.equal(access.operatorOf(session), null);

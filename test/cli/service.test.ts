@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { hostRemovedError } from '../../src/actors/consensus/owner-records.ts';
 import { EXIT_PERMANENT_FAILURE } from '../../src/agent/lifecycle/exit-status.ts';
 import { ServiceManager } from '../../src/agent/lifecycle/service-manager.ts';
-import { systemdUnit } from '../../src/cli/systemd-unit.ts';
+import { agentUnitText } from '../../src/cli/systemd-unit.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 const FILES = { node: process.execPath, program: '/opt/dwcp/bin/dwcp.js' };
@@ -16,7 +16,7 @@ const NOBODY = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
 const hasAnalyzer = spawnSync('systemd-analyze', ['--version'], NOBODY).status === 0;
 
 test('the systemd unit kills only the agent process, and escapes special characters in paths', () => {
-  const unit = systemdUnit({ ...FILES, config: '/etc/my "100%" $hosts/agent.yaml' });
+  const unit = agentUnitText({ ...FILES, config: '/etc/my "100%" $hosts/agent.yaml' });
   assert.match(unit, /^KillMode=process$/m);
   assert.match(unit, /--config "\/etc\/my \\"100%%\\" \$\$hosts\/agent\.yaml"$/m);
 });
@@ -28,7 +28,7 @@ test('systemd-analyze accepts the unit, also with the documented drop-in for emb
   try {
     chmodSync(directory, 0o755);
     const file = join(directory, 'dwcp.service');
-    writeFileSync(file, systemdUnit({ ...FILES, config: '/etc/dwcp/my agent.yaml' }));
+    writeFileSync(file, agentUnitText({ ...FILES, config: '/etc/dwcp/my agent.yaml' }));
     const complaints = (): readonly string[] => {
       const options = { encoding: 'utf8', ...NOBODY } as const;
       const { stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', file], options);

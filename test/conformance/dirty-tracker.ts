@@ -7,7 +7,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { mapGuestMemory } from '../../src/hypervisors/memory/memory.ts';
 import type { NativeMemoryGuest } from '../../src/hypervisors/memory/process.ts';
 import { memoryGuest } from '../../src/hypervisors/memory-guest.ts';
-import { createPageSet, createTracker, digestPages, type NativeRegion } from '../../src/native.ts';
+import {
+  createDirtyTracker,
+  createPageSet,
+  digestPages,
+  type NativeRegion,
+} from '../../src/native.ts';
 import type { DirtyTracker, DirtyTrackingBackend } from '../../src/ports/memory.ts';
 import { PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -35,7 +40,7 @@ export async function withTrackedGuest(
   const region = mapGuestMemory(guest.process);
   try {
     const address = BigInt(guest.process.address);
-    const tracker = createTracker({ backend, pid: guest.process.pid, address, region });
+    const tracker = createDirtyTracker({ backend, pid: guest.process.pid, address, region });
     try {
       assert.equal(tracker.backend, backend);
       await work({ guest, region, tracker });

@@ -126,7 +126,7 @@ test('a second reader of a data directory sees a new record, and no longer sees 
   assert.deepEqual(reader.recordsOfFiles([file]), []);
   writeFileSync(path, text);
   assert.equal(
-    ImageRecords.strict(directory).recordsOfFiles([file]).length,
+    ImageRecords.forStaleImageChecks(directory).recordsOfFiles([file]).length,
     1,
     'a check before a start sees it back',
   );

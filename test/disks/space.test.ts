@@ -8,7 +8,11 @@ import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import type { ImageStore, TargetImage } from '../../src/ports/vmm/disk-images.ts';
-import { dropImage, keepForRetry, reserveImage } from '../../src/protocols/vmm/disks/records.ts';
+import {
+  deletePartialImage,
+  keepImageForRetry,
+  reserveImage,
+} from '../../src/protocols/vmm/disks/records.ts';
 import {
   checkAgentSpaceReserve,
   isPartialImageTooLarge,
@@ -55,7 +59,7 @@ function copying(vm: string, mib: number): TargetImage {
 function failed(vm: string, mib: number, isPartial = true): string {
   const target = copying(vm, mib);
   const migration = { vm, migrationId: 'm', epoch: 1 };
-  applyImageChanges(store, keepForRetry(target, migration, store.files, isPartial));
+  applyImageChanges(store, keepImageForRetry(target, migration, store.files, isPartial));
   return target.file;
 }
 
@@ -78,7 +82,7 @@ test("a disk copy that grows into the agent's reserved space is stopped, and its
   assert.throws(() => checkAgentSpaceReserve(target, 0, view), NO_SPACE_ERROR);
   assert.equal(isPartialImageTooLarge(target, view), true);
   assert.equal(isPartialImageTooLarge({ ...target, holds: 'departure' }, view), false);
-  applyImageChanges(store, dropImage(target.file));
+  applyImageChanges(store, deletePartialImage(target.file));
   assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
 });
 

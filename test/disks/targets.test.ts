@@ -31,7 +31,7 @@ import type {
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import {
   type ImageChange,
-  keepForRetry,
+  keepImageForRetry,
   markImagesCurrent,
   markImagesOutdated,
   releaseImage,
@@ -122,7 +122,7 @@ describe('the target image of a disk copy', () => {
     const target = choose({ recordedEpoch: 2 });
     apply(reserveImage(target, MIGRATION, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its agent died');
-    apply(keepForRetry(target, MIGRATION, files));
+    apply(keepImageForRetry(target, MIGRATION, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its move failed');
     apply(releaseImage(target, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'departure');

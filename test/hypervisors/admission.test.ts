@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
-import { requireNeeds } from '../../src/hypervisors/vmm/host/needs.ts';
+import { requireHostNeedsMet } from '../../src/hypervisors/vmm/host/needs.ts';
 import type { TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import { checkUnmetNeeds } from '../../src/protocols/vmm/admission.ts';
 import { createTargetIntactCheck } from '../../src/protocols/vmm/disks/intact.ts';
@@ -41,8 +41,8 @@ test('a host refuses to boot a VM whose file, bridge, user or CPU feature it lac
 
 test('the hint for a missing CD image suggests copying it for a migration, and ejecting it for a start', async () => {
   const needs = [{ kind: 'file', use: 'disc', path: absent }] as const;
-  await assert.rejects(requireNeeds(needs, 'check'), { hint: /--disks auto/ });
-  await assert.rejects(requireNeeds(needs, 'start'), { hint: /eject it\.$/ });
+  await assert.rejects(requireHostNeedsMet(needs, 'check'), { hint: /--disks auto/ });
+  await assert.rejects(requireHostNeedsMet(needs, 'start'), { hint: /eject it\.$/ });
 });
 
 test('the destination image of a disk copy may grow, but its removal, replacement or truncation is an error', () => {

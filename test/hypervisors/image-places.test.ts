@@ -13,13 +13,13 @@ test("the locations of a VM's disk images and TPM state are cached until one of 
   t.after(() => rmSync(runDirectory, { recursive: true }));
   const run = new RunRecords(runDirectory);
   const record = { qmpPath: '', memoryBytes: 4096, machine: {}, args: [], sharedDisks: ['/a'] };
-  run.writeGuest(record);
+  run.writeGuestRecord(record);
   const qemu = { runDirectory, reference: { pid: process.pid } } as RealQemuProcess;
   const inspector = new RealInspector(qemu, record, true);
-  assert.equal(inspector.imagePlaces().sharedFiles, inspector.imagePlaces().sharedFiles);
+  assert.equal(inspector.imagePathContext().sharedFiles, inspector.imagePathContext().sharedFiles);
 
-  run.writeGuest({ ...record, sharedDisks: ['/b'] });
-  assert.deepEqual([...inspector.imagePlaces().sharedFiles], ['/b']);
+  run.writeGuestRecord({ ...record, sharedDisks: ['/b'] });
+  assert.deepEqual([...inspector.imagePathContext().sharedFiles], ['/b']);
 
   writeTpmRecord(runDirectory, {
     process: { pid: 1, startTicks: 1 },
@@ -28,5 +28,5 @@ test("the locations of a VM's disk images and TPM state are cached until one of 
     keys: [],
     handsOverLock: false,
   });
-  assert.equal(inspector.imagePlaces().tpmDirectory, '/tpm');
+  assert.equal(inspector.imagePathContext().tpmDirectory, '/tpm');
 });

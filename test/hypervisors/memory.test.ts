@@ -142,7 +142,7 @@ test('when a resume times out on a CPU-starved VM, its state is polled and the r
   };
   const guest = new MemoryGuest({
     reference: {},
-    onGone: () => {},
+    onProcessExit: () => {},
     thaw: () => {},
     command: answer,
     isRunning: (done: () => void) => answer('describe', done),

@@ -70,9 +70,12 @@ test('the mount check passes if the mount point is mounted, or if the VM has no 
 
 test('an unconfigured mount becomes required once a VM has used it, until its record is deleted', async () => {
   const table = `x / ext4\nx ${root} ext4\nx ${root}/vms zfs\nx ${root}/idle zfs\nx /dev devtmpfs`;
-  await used.remember([IMAGE, '/dev/null'], { readText: () => table, listDirectory: () => [] });
+  await used.recordMountsOf([IMAGE, '/dev/null'], {
+    readText: () => table,
+    listDirectory: () => [],
+  });
   assert.deepEqual(used.list(), [`${root}/vms`]);
   await assert.rejects(check(IMAGE, {}), { ...REFUSED, hint: /rm .*data\/mounts\/%2F/ });
-  rmSync(used.fileOf(`${root}/vms`));
+  rmSync(used.markerFileOf(`${root}/vms`));
   await assert.doesNotReject(check(IMAGE, {}));
 });

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withCurrentDriveMedia } from '../../src/hypervisors/qemu/launch/drives.ts';
 import {
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../src/hypervisors/vmm/command-line.ts';
 import {
@@ -39,10 +39,10 @@ test('a QEMU command line survives parsing and formatting, including escaped com
   assert.deepEqual(writeCommandLine(readCommandLine(['--usb', 'disk.img'])), [
     ...['-usb', '-hda', 'disk.img'],
   ]);
-  const settings = Settings.read('file=a,,b=c,format=raw', 'file');
+  const settings = OptionSettings.read('file=a,,b=c,format=raw', 'file');
   assert.equal(settings.get('file'), 'a,b=c');
   assert.equal(String(settings.with({ format: null })), 'file=a,,b=c');
-  const json = Settings.read('{"driver":"scsi-hd","lun":1,"drive":"d"}', 'driver');
+  const json = OptionSettings.read('{"driver":"scsi-hd","lun":1,"drive":"d"}', 'driver');
   assert.equal(json.get('lun'), '1');
   assert.equal(String(json.with({ drive: 'e' })), '{"driver":"scsi-hd","lun":1,"drive":"e"}');
 });

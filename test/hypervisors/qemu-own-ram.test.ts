@@ -9,9 +9,9 @@ const MACHINE = ['-machine', 'q35,memory-backend=ram0', '-m', '64M'];
 function backendOf(...args: readonly string[]): string | null {
   const ram = new OwnRam(args);
   try {
-    assert.equal(ram.descriptors.length, ram.isKept ? 1 : 0);
-    if (!ram.isKept) assert.deepEqual(ram.args, args);
-    return ram.isKept ? (ram.args[ram.args.indexOf('-object') + 1] ?? '') : null;
+    assert.equal(ram.descriptors.length, ram.outlivesQemu ? 1 : 0);
+    if (!ram.outlivesQemu) assert.deepEqual(ram.args, args);
+    return ram.outlivesQemu ? (ram.args[ram.args.indexOf('-object') + 1] ?? '') : null;
   } finally {
     ram.close();
   }
@@ -54,7 +54,7 @@ test("a destination QEMU gets its own RAM file in place of the source's named fi
   const isKept = (...args: readonly string[]): boolean => {
     const ram = new OwnRam(args, { isDestination: true });
     ram.close();
-    return ram.isKept;
+    return ram.outlivesQemu;
   };
   assert.equal(isKept(...MACHINE, '-object', file), true);
   assert.equal(isKept('-machine', 'q35,memory-backend=other', '-m', '64M', '-object', file), false);
@@ -78,7 +78,7 @@ test('a KVM VM gets a shared RAM file unless directUnderKvm is off', () => {
     for (const directUnderKvm of [false, true]) {
       const ram = new OwnRam(['-m', '64M', ...kvm], { directUnderKvm });
       ram.close();
-      assert.equal(ram.isKept, directUnderKvm, kvm.join(' '));
+      assert.equal(ram.outlivesQemu, directUnderKvm, kvm.join(' '));
     }
   }
 });
@@ -95,6 +95,6 @@ test('shared memory is recognized from share=yes and from JSON\'s "share":true',
   for (const backend of [JSON.stringify(json), 'memory-backend-memfd,id=ram,size=1M,share=yes']) {
     const ram = new OwnRam(['-machine', 'q35,memory-backend=ram', '-object', backend]);
     ram.close();
-    assert.ok(ram.isKept, backend);
+    assert.ok(ram.outlivesQemu, backend);
   }
 });

@@ -10,7 +10,7 @@ import { readNetworkBackends } from '../../src/hypervisors/qemu/launch/networks.
 import { queryBlockDevices } from '../../src/hypervisors/qemu/runtime/blocks.ts';
 import { withCurrentForwards } from '../../src/hypervisors/qemu/runtime/port-forwards.ts';
 import {
-  adoptRunTimeState,
+  applyRunTimeState,
   describeRunTimeState,
 } from '../../src/hypervisors/qemu/runtime/run-time.ts';
 import { runningVm } from '../../src/hypervisors/qemu/runtime/running-vm.ts';
@@ -100,7 +100,7 @@ async function runMigration(source: Vm): Promise<Vm & { readonly warnings: reado
   const destination = await launch([...args, '-incoming', 'defer']);
   assert.equal(differenceBetween(vm, await readDefinition(destination.qmp, directory)), null);
   const collector = new WarningCollector();
-  await adoptRunTimeState(destination.qmp, told, collector);
+  await applyRunTimeState(destination.qmp, told, collector);
   const warnings = [
     ...combinedWarnings(told, null, 'b'),
     ...(collector.replyFields?.warnings ?? []),
@@ -257,7 +257,7 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   assert.doesNotMatch(JSON.stringify([told, args]), /hunter2/);
 
   const slot = { name: 'the device in PCI slot 9.0', value: '8086:100e', isVital: true };
-  const wanting = adoptRunTimeState(
+  const wanting = applyRunTimeState(
     qmp,
     { runTime: [...told.runTime, slot] },
     new WarningCollector(),

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import {
-  type Attachment,
   type BridgePort,
   defaultBridgePort,
   parseAttachments,
+  type TapAttachment,
   unconnectedAttachment,
 } from '../../src/hypervisors/qemu/network/attachment.ts';
 import { vlanChangeArgs } from '../../src/hypervisors/qemu/network/configure.ts';
@@ -22,7 +22,7 @@ import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import {
   batchedOutputOf,
-  type Link,
+  type IpLink,
   queryIprouteJson,
   vlansOf,
 } from '../../src/hypervisors/vmm/host/iproute.ts';
@@ -35,25 +35,30 @@ import { until } from '../util/until.ts';
 
 const MAC = '52:54:00:00:00:01';
 
-function link(ifname: string, kind: string, more: Partial<Link> = {}, info_data = {}): Link {
+function link(ifname: string, kind: string, more: Partial<IpLink> = {}, info_data = {}): IpLink {
   const linkinfo = { info_kind: kind, info_data };
   return { ifindex: 1, ifname, flags: ['UP'], mtu: 1500, linkinfo, ...more };
 }
 
-const bridge = (more: Partial<Link> = {}, details = {}): Link =>
+const bridge = (more: Partial<IpLink> = {}, details = {}): IpLink =>
   link('br0', 'bridge', { address: 'f8:00:00:00:00:01', ...more }, details);
-const uplink = (mtu = 1500): Link => link('eth0', 'veth', { master: 'br0', mtu });
+const uplink = (mtu = 1500): IpLink => link('eth0', 'veth', { master: 'br0', mtu });
 
-function bridged(port: Partial<BridgePort> = {}, more: Partial<Attachment> = {}): Attachment {
+function bridged(port: Partial<BridgePort> = {}, more: Partial<TapAttachment> = {}): TapAttachment {
   const whole = { ...defaultBridgePort('br0'), isUp: true, ...port };
   return { ...unconnectedAttachment('n'), isUp: true, bridge: whole, ...more };
 }
 
-function plan(wanted: Attachment, links: readonly Link[], allow = ['*'], ifname = ''): TapPlan {
+function plan(
+  wanted: TapAttachment,
+  links: readonly IpLink[],
+  allow = ['*'],
+  ifname = '',
+): TapPlan {
   return planTap(wanted, ifname || null, { links, vlans: [], allow, isMacvtapOpen: () => true });
 }
 
-function defined(line: string): Attachment {
+function defined(line: string): TapAttachment {
   return parseDefinedTaps(line.split(' ')).attachments[0] ?? assert.fail('no tap');
 }
 
@@ -69,7 +74,7 @@ test('the interface allow-list also applies to network backends that use no tap'
 });
 
 test("the MTU of a new tap is chosen so that its bridge's MTU does not change", () => {
-  const mtuOf = (mtu: number | null, ...links: Link[]): readonly unknown[] => {
+  const mtuOf = (mtu: number | null, ...links: IpLink[]): readonly unknown[] => {
     const { attachment, warnings } = plan(bridged({ mtu: 1500 }, { mtu }), links);
     return [attachment.mtu, warnings.length];
   };
@@ -81,7 +86,7 @@ test("the MTU of a new tap is chosen so that its bridge's MTU does not change", 
 });
 
 test("the MAC address of a new tap is chosen so that its bridge's address does not change", () => {
-  const addressOf = (address: string, ...links: Link[]): unknown =>
+  const addressOf = (address: string, ...links: IpLink[]): unknown =>
     plan(bridged({}, { address }), links).attachment.address;
   assert.equal(addressOf('02:00:00:00:00:01', bridge(), uplink()), 'fe:ff:ff:ff:ff:ff');
   assert.equal(addressOf('fe:54:00:00:00:01', bridge(), uplink()), 'fe:54:00:00:00:01');
@@ -109,7 +114,7 @@ test('a destination that cannot attach the VM to the network as the source does 
 });
 
 test("a VM gets only the interfaces that the destination allows, and never another VM's tap", () => {
-  const tap = (details: object): Link =>
+  const tap = (details: object): IpLink =>
     link('t', 'tun', { master: 'office' }, { type: 'tap', persist: true, ...details });
   const bare = unconnectedAttachment('n');
   assert.equal(plan(bridged(), [bridge()], ['br*']).existing, null);
@@ -201,7 +206,7 @@ test('interface names are read from the matches and hooks of firewall rules, but
 });
 
 test("a destination of an older release is refused only if it would drop some of the tap's settings", () => {
-  const refusal = (attachment: Attachment): string => {
+  const refusal = (attachment: TapAttachment): string => {
     const collector = new WarningCollector();
     warnAboutTaps([attachment], collector);
     return (

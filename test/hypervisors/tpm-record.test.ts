@@ -51,7 +51,7 @@ test(
     makeTpmStateCurrent(runDirectory, pid, 'db');
     assert.ok(state.isCurrent);
     await endSwtpm(runDirectory, pid, true);
-    assert.deepEqual([isAlive(), state.isLeftBehind], [false, true]);
+    assert.deepEqual([isAlive(), state.isMarkedOutdated], [false, true]);
   },
 );
 

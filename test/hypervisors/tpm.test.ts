@@ -50,10 +50,10 @@ test('only the current copy of a TPM state backs the state file, and aborted or 
   assert.equal(stateIn(directory), 'source');
   destination.makeCurrent('vm', true);
   writeFileSync(source.file, 'late write of the old copy');
-  source.markLeftBehind();
+  source.markOutdated();
   for (const state of [source, destination]) state.removeIfUnused();
   assert.equal(stateIn(directory), 'destination');
-  assert.ok(!destination.isLeftBehind && !existsSync(source.path));
+  assert.ok(!destination.isMarkedOutdated && !existsSync(source.path));
   assert.equal(readdirSync(directory).length, 2);
 });
 
@@ -71,7 +71,7 @@ test("an incoming VM backs up an existing TPM state of unknown origin, and is re
       account: () => Promise.reject(new Error('admitted')),
       workingDirectory: '/',
       allowed: {},
-      isTrial: true,
+      isDryRun: true,
       warnings: collector,
     });
   await assert.rejects(arrive('first'), /admitted/);
@@ -99,7 +99,7 @@ test('a VM does not start with a missing, outdated or encrypted TPM state', () =
   const state = new TpmState(directory, '1.2');
   writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 0]));
   assert.equal(check()?.currentState?.version, '1.2');
-  state.markLeftBehind();
+  state.markOutdated();
   assert.throws(check, /out of date/);
   writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 1]));
   assert.throws(check, /is encrypted/);

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { expiryWarnings } from '../../src/identity/expiry.ts';
-import { saveAuthority, saveNode } from '../../src/identity/files.ts';
+import { saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
 import { crlFileOf, signNextCrl } from '../../src/identity/revocation-signing.ts';
 
 const DAY_MS = 86_400_000;
@@ -18,7 +18,7 @@ test('a certificate or CRL that expires within 30 days causes a warning with the
   const authority = await createAuthority();
   saveAuthority(directory, authority);
   await signNextCrl(directory, []);
-  const files = saveNode(join(directory, 'a'), await issueNode(authority, 'a'));
+  const files = saveNodeIdentity(join(directory, 'a'), await issueNode(authority, 'a'));
   const credentials = Credentials.load({ ...files, crlFile: crlFileOf(directory) });
   assert.deepEqual(expiryWarnings(credentials), []);
   const listEndsMs = credentials.revocationList?.nextUpdateMs ?? assert.fail();

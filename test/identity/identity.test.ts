@@ -4,7 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { loadAuthority, loadNode, saveAuthority, saveNode } from '../../src/identity/files.ts';
+import {
+  loadAuthority,
+  loadNode,
+  saveAuthority,
+  saveNodeIdentity,
+} from '../../src/identity/files.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-identity-'));
 after(() => rmSync(directory, { recursive: true }));
@@ -13,7 +18,7 @@ test("a host's identity loads unchanged from its saved files, which only their o
   saveAuthority(join(directory, 'ca'), await createAuthority());
   const authority = loadAuthority(join(directory, 'ca'));
   const identity = await issueNode(authority, 'host-a');
-  const files = saveNode(join(directory, 'node'), identity);
+  const files = saveNodeIdentity(join(directory, 'node'), identity);
   assert.deepEqual(loadNode(files), identity);
   for (const path of Object.values(files)) assert.equal(statSync(path).mode & 0o777, 0o600);
 });
@@ -27,8 +32,11 @@ test('saving a CA never overwrites an existing one', async () => {
 
 test('a missing, mismatched or world-readable certificate or key is refused when the identity is loaded', async () => {
   const authority = await createAuthority();
-  const files = saveNode(join(directory, 'bad'), await issueNode(authority, 'b'));
-  const others = saveNode(join(directory, 'others'), await issueNode(await createAuthority(), 'b'));
+  const files = saveNodeIdentity(join(directory, 'bad'), await issueNode(authority, 'b'));
+  const others = saveNodeIdentity(
+    join(directory, 'others'),
+    await issueNode(await createAuthority(), 'b'),
+  );
   const refuses = (change: Partial<typeof files>, message: RegExp): void => {
     assert.throws(() => loadNode({ ...files, ...change }), { code: 'ERR_DWCP_IDENTITY', message });
   };

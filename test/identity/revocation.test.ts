@@ -15,7 +15,7 @@ import {
   SIGNING_ALGORITHM,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
-import { type IdentityFiles, saveAuthority, saveNode } from '../../src/identity/files.ts';
+import { type IdentityFiles, saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
 import {
   CRL_NUMBER_OID,
   normalizeSerial,
@@ -131,7 +131,7 @@ async function node(): Promise<IdentityFiles & { readonly crlFile: string }> {
   made += 1;
   const own = join(directory, `node-${made}`);
   mkdirSync(own);
-  const files = saveNode(own, await issueNode(authority, 'a'));
+  const files = saveNodeIdentity(own, await issueNode(authority, 'a'));
   const crlFile = join(own, 'crl.pem');
   writeFileSync(crlFile, await listWith({}));
   return { ...files, crlFile };

@@ -21,17 +21,20 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { saveNode } from '../../src/identity/files.ts';
+import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { until } from '../util/until.ts';
 
 const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 
 let directory: string;
-let identity: ReturnType<typeof saveNode>;
+let identity: ReturnType<typeof saveNodeIdentity>;
 
 before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-bad-'));
-  identity = saveNode(join(directory, 'keys'), await issueNode(await createAuthority(), 'a'));
+  identity = saveNodeIdentity(
+    join(directory, 'keys'),
+    await issueNode(await createAuthority(), 'a'),
+  );
 });
 
 after(() => rmSync(directory, { recursive: true, force: true }));

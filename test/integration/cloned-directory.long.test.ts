@@ -38,7 +38,10 @@ test('an agent started on an old copy of its data directory exits, and the rest 
     .restart('c')
     .catch((error: unknown) => assert.match(String(error), /agent c exited with 1:/));
   const timeout = delay(ENDS_WITHIN_MS, 'it runs on', { ref: false });
-  assert.equal(await Promise.race([cluster.exited('c').then(() => 'ended'), timeout]), 'ended');
+  assert.equal(
+    await Promise.race([cluster.waitForExit('c').then(() => 'ended'), timeout]),
+    'ended',
+  );
   // Host c may have led, and a migration waits only seconds for an election.
   await until(
     async () => ((await clientOf(cluster, 'a').status()).group.leader ?? 'c') !== 'c',

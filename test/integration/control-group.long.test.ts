@@ -51,7 +51,7 @@ test("VMs survive the kill of their agent's whole cgroup, and the restarted agen
     for (const { pid } of before) assert.notEqual(cgroupPathOf(pid), path);
 
     writeFileSync(join(group, 'cgroup.kill'), '1');
-    await cluster.exited('a');
+    await cluster.waitForExit('a');
     for (const { name, pid } of before) assert.ok(cgroupPathOf(pid) !== null, `"${name}" lives on`);
     await cluster.restart('a');
     // An agent lists a guest before the guest's first report.

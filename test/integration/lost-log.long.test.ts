@@ -53,7 +53,7 @@ async function guestOperations(): Promise<number> {
 
 test('an agent that cannot write its consensus log exits, its VM keeps running, and a restart manages it again', async () => {
   const before = await guestOperations();
-  const ended = cluster.exited('c');
+  const ended = cluster.waitForExit('c');
   // Stop the agent's files from growing, as on a full disk.
   execFileSync('prlimit', ['--pid', String(agentPid('c')), '--fsize=1:1']);
   for (const name of ['one', 'two', 'three']) {

@@ -6,7 +6,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { type IdentityFiles, loadNode, saveAuthority, saveNode } from '../../src/identity/files.ts';
+import {
+  type IdentityFiles,
+  loadNode,
+  saveAuthority,
+  saveNodeIdentity,
+} from '../../src/identity/files.ts';
 import { crlFileOf, signNextCrl } from '../../src/identity/revocation-signing.ts';
 import {
   type DwcpNode,
@@ -43,7 +48,7 @@ before(async () => {
   const peers: { id: string; host: string; port: number }[] = [];
   // The host with the lower id dials, so start the hosts in reverse order.
   for (const id of [...IDS].reverse()) {
-    const saved = saveNode(join(directory, id), await issueNode(authority, id));
+    const saved = saveNodeIdentity(join(directory, id), await issueNode(authority, id));
     files.set(id, { ...saved, crlFile: join(directory, id, 'crl.pem') });
     giveList(id);
     const others = IDS.filter((each) => each !== id).map((each) => {
@@ -100,7 +105,7 @@ function serialOf(id: Id): string {
 }
 
 async function renew(id: Id): Promise<void> {
-  saveNode(join(directory, id), await issueNode(authority, id));
+  saveNodeIdentity(join(directory, id), await issueNode(authority, id));
   nodeOf(id).reloadIdentity();
 }
 

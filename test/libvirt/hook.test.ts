@@ -54,7 +54,7 @@ async function installed(t: TestContext) {
 
 test("the hook asks the agent whether a domain may start, and returns the agent's answer to libvirt", async (t) => {
   const { hook, questions, run } = await installed(t);
-  assert.deepEqual(hook.guarded(), [UUID]);
+  assert.deepEqual(hook.guardedUuids(), [UUID]);
   assert.equal(await run('prepare'), '1 dwcp: not here. Go there.');
   assert.equal(await run('prepare', withMigrationId(domain(UUID), 'm-1')), '0');
   assert.deepEqual(questions, [

@@ -5,9 +5,9 @@ import { createCipheriv, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import {
+  createDirtyTracker,
   createPageSet,
   createRegion,
-  createTracker,
   DiskImage,
   digestPages,
   fillRegion,
@@ -75,7 +75,7 @@ test('the rehash tracker finds a page change that preserves the CRC', async (t) 
   const region = createRegion({ name: 'tracked', sizeBytes: PAGES * PAGE_BYTES });
   t.after(() => region.close());
   fillRegion(region, 1, 4);
-  const tracker = createTracker({ backend: 'rehash', pid: process.pid, address: 0n, region });
+  const tracker = createDirtyTracker({ backend: 'rehash', pid: process.pid, address: 0n, region });
   t.after(() => tracker.close());
   await scanned(tracker, createPageSet(PAGES));
   await fc.assert(

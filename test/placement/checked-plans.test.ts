@@ -6,16 +6,16 @@ import {
   type PlanCheckerDependencies,
   type PlanCheckMessage,
 } from '../../src/actors/placement/checked-plans.ts';
-import type { CheckOrder } from '../../src/actors/placement/wire.ts';
+import type { DryRunRequest } from '../../src/actors/placement/wire.ts';
 import { plan } from '../../src/protocols/placement/planning.ts';
-import { atOnce } from '../../src/util/slices.ts';
+import { runToCompletion } from '../../src/util/slices.ts';
 import { cluster, host, vm } from '../protocols/placement/scene.ts';
 
 const REQUEST = { goal: { type: 'evacuate', subject: 'a' } } as const;
 type Dependencies = PlanCheckerDependencies<typeof REQUEST, never>;
 
 test('after a refusal, the new plan is checked in the turn in which its search ends', () => {
-  const orders: CheckOrder[] = [];
+  const orders: DryRunRequest[] = [];
   let turn = 0;
   const nextTurn = (): ActorContext<PlanCheckMessage> => {
     const ownTurn = ++turn;
@@ -29,10 +29,10 @@ test('after a refusal, the new plan is checked in the turn in which its search e
       effect,
     } as unknown as ActorContext<PlanCheckMessage>;
   };
-  const dependencies: Pick<Dependencies, 'self' | 'send' | 'search'> = {
+  const dependencies: Pick<Dependencies, 'self' | 'send' | 'runInSlices'> = {
     self: 'b',
     send: (_, message) => message.type === 'checkOrder' && orders.push(message),
-    search: (work, _, done) => done(atOnce(work), nextTurn()),
+    runInSlices: (work, _, done) => done(runToCompletion(work), nextTurn()),
   };
   const random = { bytes: (count: number) => new Uint8Array(count) };
   const checker = new PlanChecker({ ...dependencies, random } as unknown as Dependencies);

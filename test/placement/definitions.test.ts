@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import {
   acceptSpec,
   checkLocalDisksCurrent,
-  factsOf,
+  vmFactsOfSpec,
 } from '../../src/actors/definitions/definition.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 
@@ -35,7 +35,10 @@ test('a VM definition with -daemonize, a tap script or a relative disk path is r
 });
 
 test("a VM's memory size, CPU count and machine type are read from its QEMU arguments", () => {
-  const { memoryBytes, cpus, machine } = factsOf('v', qemu('-M q35 -machine usb=on -m 2G -smp 4'));
+  const { memoryBytes, cpus, machine } = vmFactsOfSpec(
+    'v',
+    qemu('-M q35 -machine usb=on -m 2G -smp 4'),
+  );
   assert.deepEqual([memoryBytes, cpus, machine], [2 ** 31, 4, { machine: 'q35' }]);
 });
 

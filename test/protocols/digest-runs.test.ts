@@ -6,10 +6,10 @@ import { dwcp } from '#wire';
 import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
 import {
-  compactRun,
+  compactDigestRun,
   expandDigests,
   forEachDifference,
-  perPageRun,
+  perPageDigestRun,
   takeRun,
   totalPageCount,
 } from '../../src/protocols/migration/digest-runs.ts';
@@ -21,7 +21,7 @@ const digest = fc.constantFrom(0n, 1n, 1n << 56n);
 const bytesOf = (digests: readonly bigint[]): Uint8Array =>
   new Uint8Array(BigUint64Array.from(digests).buffer);
 const run: fc.Arbitrary<DigestRun> = fc.oneof(
-  fc.array(digest, { minLength: 1 }).map((digests) => perPageRun(bytesOf(digests))),
+  fc.array(digest, { minLength: 1 }).map((digests) => perPageDigestRun(bytesOf(digests))),
   fc.record({
     pageCount: fc.integer({ min: 1, max: 20 }),
     bytes: digest.map((one) => bytesOf([one])),
@@ -42,7 +42,7 @@ test('comparing run-length digests finds the same pages as comparing the expande
       const found: [number, bigint | undefined][] = [];
       forEachDifference(left, right, (index, pageCount, bytes) => {
         for (let at = 0; at < pageCount; at += 1)
-          found.push([index + at, listOf([perPageRun(bytes)])[0]]);
+          found.push([index + at, listOf([perPageDigestRun(bytes)])[0]]);
       });
       const others = listOf(right);
       assert.deepEqual(
@@ -66,14 +66,14 @@ test('run-length digests are unchanged by encoding and decoding', () => {
 
 test("a disk's digests are collapsed into one run only if all of them are equal", () => {
   const equal = bytesOf(Array.from({ length: 100 }, () => 7n));
-  assert.deepEqual(encodeDigests([compactRun(equal)]), {
+  assert.deepEqual(encodeDigests([compactDigestRun(equal)]), {
     digests: bytesOf([7n]),
     equalPages: 100,
     runs: [],
   });
   for (const at of [0, 401, 799]) {
     const digests = equal.with(at, 9);
-    assert.deepEqual(encodeDigests([compactRun(digests)]), { digests, runs: [] });
+    assert.deepEqual(encodeDigests([compactDigestRun(digests)]), { digests, runs: [] });
   }
 });
 

@@ -122,5 +122,5 @@ test("the migration meter distinguishes a hot set from uniform writes, and a ban
   };
   const [hot, even] = [metered(10 * MB, 0), metered(1.1 * MB, 10 * MB)];
   assert.deepEqual([hot.profile().hotBytes, even.profile().hotBytes], [10 * MB, 100 * MB]);
-  assert.deepEqual([hot.linkRate(), even.linkRate()], [10 * MB, null]);
+  assert.deepEqual([hot.linkBytesPerSec(), even.linkBytesPerSec()], [10 * MB, null]);
 });

@@ -15,7 +15,7 @@ import {
   WINDOW_BYTES_MIN,
 } from '../../src/protocols/messaging/window-size.ts';
 
-const UP = { type: 'linkUp', hasActors: true } as const;
+const UP = { type: 'linkUp', peerSupportsActors: true } as const;
 
 /** A channel whose time stands still unless a test advances it. */
 class Channel extends ActorChannel {
@@ -221,7 +221,7 @@ test('a message waits ten ticks for a link, and not at all for a peer of an olde
   assert.deepEqual(channel.step({ type: 'linkDown' }), [], 'a failed dial ends no wait');
   assert.deepEqual(tick(), ['ERR_DWCP_PEER_UNREACHABLE']);
   assert.ok(channel.isWaiting);
-  const older = [{ type: 'linkUp', hasActors: false } as const, SEND];
+  const older = [{ type: 'linkUp', peerSupportsActors: false } as const, SEND];
   const codes = codesOf(older.flatMap((input) => channel.step(input)));
   assert.deepEqual(codes, Array(3).fill('ERR_DWCP_FEATURE'));
 });

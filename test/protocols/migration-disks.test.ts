@@ -46,8 +46,8 @@ describe('disks that are copied with a migration', () => {
           assert.deepEqual(runMigration(verify, order).verification, {
             comparedPages: ALL_PAGES,
             differentPages: 0,
-            isKeyed: true,
-            cutShortBy: null,
+            usesKeyedDigests: true,
+            earlyEndReason: null,
             complete: true,
             disks: [
               { name: 'vda', isEqual: true },

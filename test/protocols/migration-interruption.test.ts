@@ -109,7 +109,7 @@ describe("QEMU's return path across a link failure", () => {
     take(first);
     log.append(attestation('two '));
     log.append(attestation('three'));
-    assert.ok(log.acknowledge(reader.takenBytes));
+    assert.ok(log.acknowledge(reader.deliveredBytes));
     for (const piece of log.unacknowledgedPieces()) take(piece);
     for (const piece of log.unacknowledgedPieces()) take(piece);
     assert.equal(received.join(''), 'one two three');

@@ -69,7 +69,7 @@ function run(trace: Trace): Ending {
     const dirty = dirties * speed;
     const remainingBytes = Math.min(MEMORY, Math.round((dirty * elapsedUs) / 1e6));
     left.push(remainingBytes);
-    let decision = ladder.afterRound({
+    let decision = ladder.decideAfterRound({
       round,
       sentBytes: toSend,
       elapsedUs,
@@ -135,9 +135,9 @@ describe('escalation of convergence measures', () => {
     });
     const round = { dirtyBytesPerSec: 0.5 * MB, maxBytesPerSec: 0, stopped: false };
     const first = { round: 1, sentBytes: 100 * MB, elapsedUs: 10e6, remainingBytes: 0.8 * MB };
-    assert.equal(ladder.afterRound({ ...round, ...first }).action, 'round');
+    assert.equal(ladder.decideAfterRound({ ...round, ...first }).action, 'round');
     const second = { round: 2, sentBytes: 0.8 * MB, elapsedUs: 60_000, remainingBytes: 0.25 * MB };
-    assert.equal(ladder.afterRound({ ...round, ...second }).action, 'stopAndCopy');
+    assert.equal(ladder.decideAfterRound({ ...round, ...second }).action, 'stopAndCopy');
   });
 
   it("replaces the link's rate from an empty first round with that of a later, small round", () => {
@@ -153,8 +153,8 @@ describe('escalation of convergence measures', () => {
       maxBytesPerSec: 0,
       stopped: false,
     };
-    assert.equal(ladder.afterRound({ ...round, round: 1, sentBytes: 0 }).action, 'round');
-    const second = ladder.afterRound({ ...round, round: 2, sentBytes: 72_000 });
+    assert.equal(ladder.decideAfterRound({ ...round, round: 1, sentBytes: 0 }).action, 'round');
+    const second = ladder.decideAfterRound({ ...round, round: 2, sentBytes: 72_000 });
     assert.equal(second.action, 'stopAndCopy');
   });
 
@@ -191,10 +191,10 @@ describe('escalation of convergence measures', () => {
     const ladder = new ConvergenceLadder(limits);
     const round = { elapsedUs: 1e5, dirtyBytesPerSec: 0, maxBytesPerSec: 0, stopped: false };
     const first = { ...round, round: 1, sentBytes: 64 * MB, remainingBytes: 80 * MB };
-    assert.equal(ladder.afterRound(first).action, 'round');
+    assert.equal(ladder.decideAfterRound(first).action, 'round');
     // Nothing was sent, because the destination already had every page.
     const second = { ...round, round: 2, sentBytes: 0, remainingBytes: 73_728 };
-    assert.equal(ladder.afterRound(second).action, 'stopAndCopy');
+    assert.equal(ladder.decideAfterRound(second).action, 'stopAndCopy');
   });
 
   it('switches over a periodic workload when its dirty memory is lowest', () => {
@@ -321,7 +321,7 @@ describe('a source that escalates convergence measures', () => {
     });
     while (moved.advance(0));
     assert.equal(moved.settledBy, 'moved');
-    assert.equal(moved.source.ladderSteps.at(-1), 'throttle the vCPUs by 25 %');
+    assert.equal(moved.source.triedConvergenceMeasures.at(-1), 'throttle the vCPUs by 25 %');
   });
 
   it('handles a cancel and a link failure while it waits for a measure to apply', () => {

@@ -63,7 +63,7 @@ describe('a non-converging VM with post-copy allowed', () => {
     check(world);
     assert.equal(world.settledBy, 'moved');
     assert.deepEqual(world.guest.copies, { source: 'killed', destination: 'running' });
-    assert.deepEqual(world.source.ladderSteps.at(-1), 'post-copy');
+    assert.deepEqual(world.source.triedConvergenceMeasures.at(-1), 'post-copy');
     assert.ok(world.isSettled);
     const order = ['stores fence/m1', '-> fenced', 'stores arrival/m1', 'starts post-copy'];
     const rest = ['the devices arrive', 'the last page arrives', 'source releases'];

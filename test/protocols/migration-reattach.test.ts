@@ -27,7 +27,7 @@ describe('after an agent crashes during pre-copy', () => {
     while (world.advance(0));
     assertMigratedAfterRestarts(1, world);
     assert.equal(
-      world.source.receivedEqualPages,
+      world.source.pagesAlreadyAtPeer,
       Math.ceil(PAGES / 4096),
       'one of each block, here',
     );
@@ -59,7 +59,7 @@ describe('after an agent crashes during pre-copy', () => {
     world.inject('crashSource');
     world.inject('crashDestination');
     world.linkUp();
-    while (world.source.receivedEqualPages === 0) assert.ok(world.advance(0), 'they compare');
+    while (world.source.pagesAlreadyAtPeer === 0) assert.ok(world.advance(0), 'they compare');
     world.inject('crashDestination');
     world.linkUp();
     while (world.advance(0));
@@ -70,7 +70,7 @@ describe('after an agent crashes during pre-copy', () => {
     const world = worldIn('precopy');
     world.inject('crashDestination');
     world.linkUp();
-    while (world.source.receivedEqualPages === 0) assert.ok(world.advance(0), 'they compare');
+    while (world.source.pagesAlreadyAtPeer === 0) assert.ok(world.advance(0), 'they compare');
     world.linkDown();
     while (world.advance(0));
     world.linkUp();

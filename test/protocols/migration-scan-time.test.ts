@@ -22,14 +22,17 @@ function roundOf(round: number, scanMs: number, sendingMs: number) {
 function ending(scanMs: number, sendingMs: number) {
   const ladder = new ConvergenceLadder(LIMITS);
   for (let round = 1; ; round += 1) {
-    const { action } = ladder.afterRound(roundOf(round, scanMs, sendingMs));
+    const { action } = ladder.decideAfterRound(roundOf(round, scanMs, sendingMs));
     if (action === 'help') ladder.onMeasureDone(succeeded(undefined));
     else if (action !== 'round') return [action, ...ladder.steps];
   }
 }
 
 test('the predicted downtime includes the time of the final memory scan', () => {
-  assert.equal(new ConvergenceLadder(LIMITS).predict(roundOf(1, 120, 50)).predictedDowntimeMs, 170);
+  assert.equal(
+    new ConvergenceLadder(LIMITS).evaluateHeldRound(roundOf(1, 120, 50)).predictedDowntimeMs,
+    170,
+  );
   assert.deepEqual(ending(120, 50), ['stopAndCopy']);
 });
 

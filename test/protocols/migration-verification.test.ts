@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
-import { perPageRun, totalPageCount } from '../../src/protocols/migration/digest-runs.ts';
+import { perPageDigestRun, totalPageCount } from '../../src/protocols/migration/digest-runs.ts';
 import {
   DIGEST_BLOCK_PAGES,
   DIGEST_BLOCKS_IN_FLIGHT_MAX,
@@ -20,7 +20,7 @@ test('the source starts hashing memory only after it has durably recorded its fr
     return [effect];
   };
   const world = new MigrationWorld({ verify: 'after', pageCount: 64, tamper });
-  assert.ok(advanceTo('verifying', world).source.isRecordingOutdated);
+  assert.ok(advanceTo('verifying', world).source.isMarkingCopyOutdated);
   while (world.advance(0));
   assertMigrated(world);
   assert.deepEqual(waiting, [false]);
@@ -56,7 +56,7 @@ function verified(dataPages: number, damagedPage: number, isOlder = false): read
       const all = totalPageCount(input.outcome.value);
       const data = Math.max(0, Math.min(all, dataPages - input.firstPage));
       const runs = [
-        perPageRun(new Uint8Array(data * PAGE_DIGEST_BYTES)),
+        perPageDigestRun(new Uint8Array(data * PAGE_DIGEST_BYTES)),
         { pageCount: all - data, bytes: HOLE },
       ];
       return { ...input, outcome: succeeded(runs.filter(({ pageCount }) => pageCount > 0)) };

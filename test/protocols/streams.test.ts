@@ -30,7 +30,12 @@ class Host {
 
   constructor(self: string, ...linked: string[]) {
     const always = (): boolean => true;
-    this.#core = new StreamsCore({ self, graceMs: 60_000, hasHandler: always, isMember: always });
+    this.#core = new StreamsCore({
+      self,
+      linkLossGraceMs: 60_000,
+      hasHandler: always,
+      isMember: always,
+    });
     for (const peer of linked) this.step({ type: 'linkUp', peer, refusal: null });
   }
 
@@ -166,7 +171,12 @@ test('a stream message round-trips through its encoding, and a corrupted one is 
 
 test('a stream stops waiting for a link once its peer turns out not to be a cluster member', () => {
   let isMember = true;
-  const options = { self: 'a', graceMs: 60_000, hasHandler: () => true, isMember: () => isMember };
+  const options = {
+    self: 'a',
+    linkLossGraceMs: 60_000,
+    hasHandler: () => true,
+    isMember: () => isMember,
+  };
   const core = new StreamsCore(options);
   const codesAfter = (input: StreamsInput) =>
     core.step(input, 0).flatMap((effect) => (effect.type === 'close' ? effect.error?.code : []));

@@ -67,7 +67,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     migration.cut();
     await destination.hasExited();
     assert.deepEqual(destination.events, ['setup', 'active', 'failed']);
-    assert.match(destination.process.lastOutput(), /load of migration failed/);
+    assert.match(destination.process.logTail(), /load of migration failed/);
   });
 
   test('without exit-on-error a failed destination stays alive, reports the error, and never runs the VM', async (t) => {

@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { allThreadsStopped, freeze } from '../../src/hypervisors/process-control.ts';
 import {
   bestTrackingBackend,
+  createDirtyTracker,
   createPageSet,
-  createTracker,
   digestPages,
   fillRegion,
   probeWriteTracking,
@@ -32,7 +32,7 @@ test(
       assert.throws(() => probeWriteTracking('pagemap-scan'), { code: 'ERR_DWCP_NATIVE' });
       probeWriteTracking('soft-dirty');
       const { pid, address } = guest.process;
-      const chosen = createTracker({ backend: 'auto', pid, address: BigInt(address), region });
+      const chosen = createDirtyTracker({ backend: 'auto', pid, address: BigInt(address), region });
       assert.equal(chosen.backend, 'soft-dirty');
       assert.equal(bestTrackingBackend(), 'soft-dirty');
       chosen.close();

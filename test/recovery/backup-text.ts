@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import * as file from '../../src/actors/recovery/backup-file.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import type { Outcome } from '../../src/util/errors.ts';
-import { runPlainSteps, type Steps } from '../../src/util/steps.ts';
+import { runStepsWithoutClock, type Steps } from '../../src/util/steps.ts';
 
 const TOOLS: file.BackupTools = {
   digest: (data) => sha256Hex(data),
@@ -20,7 +20,7 @@ export function decodeBackup(text: string): file.BackupContent {
 
 function atOnce<T>(steps: Steps<T>): T {
   const outcomes: Outcome<T>[] = [];
-  runPlainSteps(steps, (outcome) => outcomes.push(outcome));
+  runStepsWithoutClock(steps, (outcome) => outcomes.push(outcome));
   const [outcome] = outcomes;
   assert.ok(outcome);
   if (!outcome.ok) throw outcome.error;

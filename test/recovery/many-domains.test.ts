@@ -16,8 +16,8 @@ import { buildStartNonce } from '../../src/protocols/ownership/upgrade.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { type InterruptibleWork, inSlices } from '../../src/util/slices.ts';
-import { runPlainSteps } from '../../src/util/steps.ts';
+import { type InterruptibleWork, runInSlices } from '../../src/util/slices.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 
 const HEAD = '<domain><memory>1024</memory><vcpu>2</vcpu>';
 
@@ -42,7 +42,7 @@ class Host {
     const { applied, machine } = this;
     machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: buildStartNonce('a', '1') });
     machine.apply({ type: 'upgrade', host: 'a', identity: identity.repeat(32) });
-    applied.hooks().onApplied(2);
+    applied.activeStateHooks().onApplied(2);
     let nowUs = 0;
     const setTimer = (_: number, fire: () => void) => {
       const timer = setImmediate(fire);
@@ -58,7 +58,7 @@ class Host {
       clock: { nowUs: () => (nowUs += 100), wallMs: () => 0, setTimer },
       digest: sha256Hex,
       wallMs: () => 0,
-      unsafeHosts: () => [],
+      hostsTooOldToRestore: () => [],
       lastImageEpoch: () => 0,
     };
     this.definitions = new Shelf(this.dependencies, DEFINITION_DOCUMENT_KIND);
@@ -79,7 +79,9 @@ class Host {
   }
 
   run<T>(work: InterruptibleWork<T>): Promise<T> {
-    return toPromise((done) => runPlainSteps(inSlices(this.dependencies.clock, work), done));
+    return toPromise((done) =>
+      runStepsWithoutClock(runInSlices(this.dependencies.clock, work), done),
+    );
   }
 
   async restoreFrom(other: Host): Promise<number> {
@@ -128,7 +130,7 @@ test('5,000 domain definitions of 8 KiB fit in a cluster, and are backed up, res
 test('each revision of a domain definition is parsed only once, even by several Shelf instances', async (context) => {
   const host = new Host('a');
   await host.putMany(20, 0);
-  await host.run(host.domains.readAhead());
+  await host.run(host.domains.preparseDomainXml());
   const all = host.domains.all();
   const counts = countJson(context);
   for (const [, { spec }] of all) {
@@ -145,7 +147,7 @@ test('each revision of a domain definition is parsed only once, even by several 
   assert.deepEqual(listed.find(({ vm }) => vm === 'vm-7')?.spec.localDisks, ['/vms/70']);
   const uuidOf = (at: number): string => `00000000-0000-4000-8000-${String(at).padStart(12, '0')}`;
   assert.deepEqual(
-    [70, 7].map((at) => host.domains.domainKnowledge.vmOf(uuidOf(at))),
+    [70, 7].map((at) => host.domains.domainKnowledge.vmOfUuid(uuidOf(at))),
     ['vm-7', null],
   );
 });

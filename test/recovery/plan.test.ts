@@ -272,7 +272,7 @@ it('a reinstalled host with the longest log recovers the cluster, and replaces t
   assert.equal(verdict(machine, c, survivor('a')), 'allowed');
   assert.equal(fate(machine, c, survivor('a')), 'unknown c');
   assert.deepEqual(absentHosts(machine), ['b', 'd', 'e']);
-  assert.deepEqual([machine.hosts.numberOf('c'), machine.bootOf('c')], [6, null]);
+  assert.deepEqual([machine.hosts.numberOf('c'), machine.lastBootOf('c')], [6, null]);
 });
 
 it('a process on a recovering host that is no member counts only if the log gives it the VM', () => {

@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { startRelay } from '../../src/actors/relay/start.ts';
 import { loadRelayCredentials } from '../../src/cli/relay-credentials.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import { replaceFile, saveAuthority, saveNode } from '../../src/identity/files.ts';
+import { replaceFile, saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
 import {
   recordIssued,
   serialsIssuedTo,
@@ -37,7 +37,7 @@ function createFiles(t: TestContext) {
     const { crlFile } = await signNextCrl(ca, serialsIssuedTo(ca, 'a'));
     replaceFile(crl, readFileSync(crlFile, 'utf8'));
   };
-  return { directory, identity: saveNode(directory, b).certFile, crl, revokeA };
+  return { directory, identity: saveNodeIdentity(directory, b).certFile, crl, revokeA };
 }
 
 /** Starts the command as b, and a relay as a, which dials because its name is lower. */

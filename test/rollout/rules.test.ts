@@ -7,7 +7,7 @@ import { pino } from 'pino';
 import { LinkRates } from '../../src/actors/placement/link-rates.ts';
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
-import { acceptOrder, ROLLOUT_DOCUMENT_KIND } from '../../src/actors/rollout/forms.ts';
+import { parseRolloutOrder, ROLLOUT_DOCUMENT_KIND } from '../../src/actors/rollout/forms.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
 import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
 import type { FlagRule } from '../../src/ports/rollout.ts';
@@ -99,7 +99,7 @@ test('a valid roll-out is read from the log completely, and an invalid one is re
   );
   assert.equal(ROLLOUT_DOCUMENT_KIND.schema.safeParse({ ...rollout, step: 2 }).success, false);
   assert.throws(
-    () => acceptOrder({ type: 'start', flag, terms: { steps: [50, 10] } }),
+    () => parseRolloutOrder({ type: 'start', flag, terms: { steps: [50, 10] } }),
     /rise to 100/,
   );
 });
@@ -109,9 +109,9 @@ test('a forecast is used only while the prediction flag is on', () => {
   const rates = new LinkRates(view, new MigrationHistory(), 0);
   const forecast = { bytesPerSec: 7, by: 'ewma', within80: null, within90: null } as const;
   rates.forecasts = () => [{ peer: 'b', samples: 1, forecast }];
-  assert.equal(rates.expected('b'), 7);
+  assert.equal(rates.expectedBytesPerSec('b'), 7);
   view.flags.isOn = (name) => name !== 'prediction';
-  assert.equal(rates.expected('b'), 0);
+  assert.equal(rates.expectedBytesPerSec('b'), 0);
 });
 
 test('the flags file is reloaded, and an invalid file leaves the flags unchanged', (t) => {

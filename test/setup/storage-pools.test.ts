@@ -30,7 +30,7 @@ function poolFrom(xml: string, file = '/etc/libvirt/storage/pool.xml') {
 const poolXml = (path: string, type = 'dir') =>
   `<pool type='${type}'><target><path>${path}</path></target></pool>`;
 const isAllowed = (path: string, type?: string) =>
-  poolFrom(poolXml(path, type))?.objection === null;
+  poolFrom(poolXml(path, type))?.exclusionReason === null;
 
 test('libvirt storage pools of disk images become allowed storage paths', () => {
   for (const path of ['/srv/my vms', '/mnt/nfs/', '/var/lib/libvirt/ssd', '/etcetera', '/data/vms'])
@@ -54,5 +54,5 @@ test('a transient pool is included, a Ceph pool yields its servers, and a corrup
   assert.deepEqual(poolFrom(state, '/run/libvirt/storage/vms.xml')?.paths, ['/srv/vms']);
   const ceph = `<pool type='rbd'><source><host name='mon1'/><host name='mon2'/></source></pool>`;
   assert.deepEqual(poolFrom(ceph)?.servers, ['mon1', 'mon2']);
-  assert.match(poolFrom('<pool')?.objection ?? '', /cannot be read/);
+  assert.match(poolFrom('<pool')?.exclusionReason ?? '', /cannot be read/);
 });

@@ -28,7 +28,7 @@ test('power lost during a put leaves the old record or the new one', () => {
     host.restart();
     const second = new DiskStorage(host.disk);
     const answers: unknown[] = [];
-    second.tidy((outcome) => answers.push(outcome));
+    second.removeTemporaryFiles((outcome) => answers.push(outcome));
     second.list('fence/', (outcome) => answers.push(outcome));
     world.run(world.nowUs + 1_000_000);
     const [tidied, listed] = answers as [unknown, ReturnType<typeof succeeded<StoredRecord[]>>];
@@ -54,7 +54,7 @@ test('a record can be stored under any valid VM name', () => {
   const value = Uint8Array.of(7);
   let found: readonly StoredRecord[] = [];
   for (const id of ids) storage.put(`guest/${id}`, value, ({ ok }) => assert.ok(ok));
-  storage.tidy(({ ok }) => assert.ok(ok));
+  storage.removeTemporaryFiles(({ ok }) => assert.ok(ok));
   storage.remove('guest/vm1', ({ ok }) => assert.ok(ok));
   storage.list('guest/', (listed) => {
     if (listed.ok) found = listed.value;

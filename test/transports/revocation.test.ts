@@ -20,7 +20,7 @@ import {
   SIGNING_ALGORITHM,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
-import { saveAuthority, saveNode } from '../../src/identity/files.ts';
+import { saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
 import { crlFileOf, signNextCrl } from '../../src/identity/revocation-signing.ts';
 import { watchRevocationFiles } from '../../src/identity/revocation-watch.ts';
 import { loadX509 } from '../../src/identity/x509.ts';
@@ -56,7 +56,7 @@ async function side(id: string): Promise<Side> {
   const own = join(directory, `${made}`);
   const identity = await issueNode(authority, id);
   const crlFile = join(own, 'crl.pem');
-  const files = { ...saveNode(own, identity), crlFile };
+  const files = { ...saveNodeIdentity(own, identity), crlFile };
   copyFileSync(crlFileOf(directory), crlFile);
   const credentials = Credentials.load(files);
   const serial = new X509Certificate(identity.certificatePem).serialNumber;

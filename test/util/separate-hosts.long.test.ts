@@ -33,7 +33,7 @@ test('test hosts have their own network interfaces and files, and a host restart
   }
 
   await b.powerOff();
-  await cluster.exited('b');
+  await cluster.waitForExit('b');
   await b.powerOn();
   assert.ok(!(await list(b, '/sys/class/net')).includes('tap0'));
   assert.ok((await list(b, cluster.local)).includes('own'));

@@ -134,7 +134,10 @@ function startCluster() {
       const images = [{ drive: 'vda', file, format: 'raw', backingFiles, isShared }];
       histories.set(vm, { lastOwner: 'a', lastEpoch: 0, revision: 1, isSameRun: true, images });
       running.push({ vm, owner: 'a' });
-      on('a').registry.keepCurrent({ reference: { name: vm, kind: 'libvirt' } } as Guest, images);
+      on('a').registry.refreshRecordIfDue(
+        { reference: { name: vm, kind: 'libvirt' } } as Guest,
+        images,
+      );
       await until(() => documents.byKey.has(`volumes/${vm}`), 'the volumes are logged');
     },
   };

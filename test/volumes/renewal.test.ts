@@ -63,7 +63,7 @@ function runVm(t: TestContext, isShared: boolean) {
   /** Lets a minute pass, and returns the work of the look that is then due. */
   const inspect = async (): Promise<{ finds: number; records: number }> => {
     Object.assign(counts, { minutes: counts.minutes + 1, finds: 0, records: 0 });
-    registry.keepCurrent(guest, images);
+    registry.refreshRecordIfDue(guest, images);
     const { readings } = counts;
     await until(() => counts.readings > readings, 'the next look is scheduled');
     return { finds: counts.finds, records: counts.records };

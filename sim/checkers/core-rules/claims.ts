@@ -1,6 +1,6 @@
 /** What an operator's claim may take, and what becomes of the copies that hosts still have. */
 import { needsOperatorChoice } from '../../../src/protocols/migration/source/claimed-copy.ts';
-import type { FrozenCopy } from '../../../src/protocols/ownership/claim.ts';
+import type { FrozenCopyStatus } from '../../../src/protocols/ownership/claim.ts';
 import {
   foreignProcessVerdict,
   localProcessVerdict,
@@ -41,7 +41,7 @@ function claimOn(
 /** The VM migrates from `SELF` to `OWNER`, and leaves its frozen copy behind. */
 function leaveCopy(
   fixture: CoreFixture,
-  copy: FrozenCopy,
+  copy: FrozenCopyStatus,
 ): Pick<ClaimKnowledge, 'guest' | 'source'> {
   fixture.restartOn(SELF);
   const commit = fixture.switchOver(fixture.prepare(OWNER));

@@ -69,10 +69,10 @@ const NO_FENCING_CASES: Readonly<Record<string, (fixture: CoreFixture) => void>>
     fixture.group = { ...fixture.group, cluster: { isOutvoted: true } } as GroupView;
   },
   'a host that has announced its reboot': ({ known }) => {
-    known.recordOf = () => ({ shutdown: 'rebooting', ageMs: FENCING.shutdownMs - 1 });
+    known.hostRecordOf = () => ({ shutdown: 'rebooting', ageMs: FENCING.shutdownMs - 1 });
   },
   'a host whose credentials were expiring': ({ known }) => {
-    known.recordOf = () => ({ hasExpiringCredentials: true, ageMs: 0 });
+    known.hostRecordOf = () => ({ hasExpiringCredentials: true, ageMs: 0 });
   },
 };
 
@@ -109,7 +109,7 @@ export const FENCING_RULES: CoreRules = {
       !hasFencingEffect(new Death(fixture, unlisted).proveAfter(AFTER_US)),
       'it fences a host that has no device',
     );
-    fixture.known.recordOf = () => ({ shutdown: 'rebooting', ageMs: FENCING.shutdownMs });
+    fixture.known.hostRecordOf = () => ({ shutdown: 'rebooting', ageMs: FENCING.shutdownMs });
     fixture.expect(
       hasFencingEffect(new Death(fixture).proveAfter(AFTER_US)),
       'it waits for a reboot for ever',

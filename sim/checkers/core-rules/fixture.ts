@@ -69,7 +69,7 @@ export class CoreFixture extends LogFixture {
       isLinked: (host) => !this.dead.includes(host),
       isDrained: () => false,
       isShuttingDown: () => false,
-      recordOf: () => null,
+      hostRecordOf: () => null,
       hasAutostart: () => false,
       canFailOver: (name) => name === vm,
       bootId: 'this boot',
@@ -87,7 +87,7 @@ export class CoreFixture extends LogFixture {
 
   /** The agent of `OWNER` starts. */
   bootOwner(): void {
-    const bootCount = (this.log.bootOf(OWNER)?.bootCount ?? 0) + 1;
+    const bootCount = (this.log.lastBootOf(OWNER)?.bootCount ?? 0) + 1;
     this.accepts({
       type: 'begin',
       host: OWNER,
@@ -147,7 +147,7 @@ export class CoreFixture extends LogFixture {
         const { host: owner, epoch } = this.run;
         return {
           type: 'fenced',
-          proof: { owner, epoch, bootCount: this.log.bootOf(owner)?.bootCount },
+          proof: { owner, epoch, bootCount: this.log.lastBootOf(owner)?.bootCount },
         };
       }
       case 'propose':

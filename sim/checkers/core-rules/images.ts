@@ -12,7 +12,7 @@ import type { CopiedDisk } from '../../../src/ports/vmm/disk-parameters.ts';
 import {
   checkImagesCurrent,
   type ImageChange,
-  keepForRetry,
+  keepImageForRetry,
   markImagesCurrent,
   markImagesOutdated,
   releaseImage,
@@ -156,7 +156,7 @@ export const IMAGE_RULES: CoreRules = {
     );
     image.apply(releaseImage(target, files));
     expectStale(true, 'after a return that never began');
-    image.apply(keepForRetry(target, migration, files, true));
+    image.apply(keepImageForRetry(target, migration, files, true));
     expectStale(true, 'after a failed copy');
     fixture.expect(
       !image.records.recordsOfFiles([FILE])[0]?.isAbandoned,

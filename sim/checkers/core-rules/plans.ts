@@ -10,7 +10,7 @@ import {
 import type { PlannedMigrationReport } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { PlanTable, searchPlan } from '../../../src/protocols/placement/plans/plan-table.ts';
 import { failed } from '../../../src/util/errors.ts';
-import { atOnce } from '../../../src/util/slices.ts';
+import { runToCompletion } from '../../../src/util/slices.ts';
 import {
   type CoreFixture,
   type CoreRules,
@@ -149,7 +149,7 @@ export const PLAN_RULES: CoreRules = {
     fixture.expect(!table.run('old', 'ada', cluster, 601_000_000).ok, 'an expired plan runs');
     fixture.expect(!table.run('second', 'ada', plan.cluster, 0).ok, 'two plans evacuate one host');
     fixture.expect(
-      !atOnce(searchPlan({ ...EVACUATE, subject: SELF }, plan.cluster)).ok,
+      !runToCompletion(searchPlan({ ...EVACUATE, subject: SELF }, plan.cluster)).ok,
       'a host is evacuated while it is filled',
     );
     table.stop('plan');
@@ -217,10 +217,10 @@ export const PLAN_RULES: CoreRules = {
       const plan = new Evacuation(fixture, { hold: true, cutoverAt: 2 });
       plan.ordersAfter(0);
       plan.report({ type: 'moving', hold: { downtimeMs: 1 } });
-      plan.table.onWallClock(1);
+      plan.table.cutOverDuePlans(1);
       fixture.expect(plan.ordersAfter(1)[0]?.hold === 'keep', 'it cuts over before its time');
       if (hold === 'cancel') plan.table.stop('plan');
-      plan.table.onWallClock(2);
+      plan.table.cutOverDuePlans(2);
       fixture.expect(plan.ordersAfter(1)[0]?.hold === hold, `it does not order the ${hold}`);
     }
     const state = { isHolding: true, isCuttingOver: false, problem: null, downtimeMs: 1 };

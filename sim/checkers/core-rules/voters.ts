@@ -15,7 +15,7 @@ const COMMIT_INDEX = 1_000;
 
 /** Makes the stage's three hosts the only members with a seat, and all of them voters. */
 function reseat(fixture: CoreFixture): void {
-  fixture.log.hosts.keepVoters([SELF, OWNER, THIRD]);
+  fixture.log.hosts.restrictVotersTo([SELF, OWNER, THIRD]);
 }
 
 interface Progress {
@@ -95,7 +95,7 @@ export const VOTER_RULES: CoreRules = {
     const { log } = fixture;
     const more = ['fourth', 'fifth'];
     for (const host of more) fixture.accepts({ type: 'join', host });
-    log.hosts.keepVoters([SELF, OWNER, THIRD, ...more]);
+    log.hosts.restrictVotersTo([SELF, OWNER, THIRD, ...more]);
     const mayRemove = (host: string, isFenced: boolean, ...silent: readonly string[]): boolean =>
       refusalOfProposal(
         { engine: 'pbft', adds: null, removes: { host, isFenced } },

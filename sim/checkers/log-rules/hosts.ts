@@ -73,7 +73,7 @@ export const HOST_RULES: LogRules = {
   },
   'only-a-sound-motion-counts': (fixture) => {
     const { eraVoting, hosts } = fixture.log;
-    hosts.keepVoters(hosts.voters());
+    hosts.restrictVotersTo(hosts.voters());
     const [host = ''] = hosts.voters();
     const consentTo = (engine: EngineName, removed: string | null = null) => {
       const removes = removed === null ? null : { host: removed, isFenced: false };
@@ -122,7 +122,7 @@ export const HOST_RULES: LogRules = {
   },
   'no-cloned-directories': (fixture) => {
     const { host } = fixture.run;
-    const boot = fixture.log.bootOf(host);
+    const boot = fixture.log.lastBootOf(host);
     if (boot === null) return;
     const { bootCount } = boot;
     const nonce = buildStartNonce(directoryIdOf(boot.nonce) ?? '', 'clone');

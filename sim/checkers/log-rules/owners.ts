@@ -81,13 +81,13 @@ export const OWNER_RULES: LogRules = {
     fixture.accepts({ ...stop, ending: 'crashed' });
     fixture.accepts(fixture.attestedClaim());
     fixture.expect(
-      fixture.log.wantedStates.ends.get(fixture.vm)?.ending === 'stopped',
+      fixture.log.wantedStates.runEndByVm.get(fixture.vm)?.ending === 'stopped',
       'the stop is lost',
     );
   },
   'an-end-belongs-to-its-run': (fixture) => {
     const { vm, log } = fixture;
-    const ending = (): string | undefined => log.wantedStates.ends.get(vm)?.ending;
+    const ending = (): string | undefined => log.wantedStates.runEndByVm.get(vm)?.ending;
     fixture.accepts(fixture.switchOver());
     fixture.accepts(fixture.ran('/a'));
     const crash = { type: 'ended', ...fixture.run, ending: 'crashed', bootId: null } as const;
@@ -138,7 +138,7 @@ export const OWNER_RULES: LogRules = {
     const claim = fixture.attestedClaim();
     fixture.refuses({ ...claim, host: voter });
     fixture.refuses({ type: 'vouch', ...run, host: BYSTANDER, inFavourOf: voter });
-    const boot = log.bootOf(run.host);
+    const boot = log.lastBootOf(run.host);
     if (boot === null) return;
     // The owner is back, so the voters' word no longer holds.
     fixture.accepts({ type: 'begin', host: run.host, ...boot, bootCount: boot.bootCount + 1 });

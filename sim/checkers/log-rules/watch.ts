@@ -47,9 +47,9 @@ export function takeTurns<Rule>(
 
 function idleVms(log: OwnershipMachine): readonly string[] {
   if (
-    !log.upgrade.isLatest ||
+    !log.upgrade.hasReachedFormat4 ||
     log.eraVoting.passedProposal !== null ||
-    log.hostsNotUpgraded().length > 0
+    log.hostsPossiblyOnFirstRelease().length > 0
   )
     return [];
   return log

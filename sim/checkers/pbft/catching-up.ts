@@ -51,7 +51,7 @@ export class CatchingUp implements Observer {
     if (body?.type !== 'newView') return;
     const { view, isAwaitingRollbackCheck } = this.#pbft.status();
     const mayDropMessage =
-      isAwaitingRollbackCheck || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+      isAwaitingRollbackCheck || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
     if (mayDropMessage || body.view <= Math.max(view, this.#provenView)) return;
     const isValid =
       court.isSignatureValid(signatureCheckOf(member, signed)) &&

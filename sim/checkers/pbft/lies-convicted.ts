@@ -68,7 +68,7 @@ export class LiesConvicted implements Observer {
     if (body === undefined || !this.#liars.has(member) || this.#convicted.has(member)) return;
     const { stable, isAwaitingRollbackCheck } = this.#pbft.status();
     const mayDropMessage =
-      isAwaitingRollbackCheck || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+      isAwaitingRollbackCheck || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
     if (mayDropMessage || this.#judged.has(signed.statement)) return;
     this.#judged.add(signed.statement);
     if (!('vote' in body)) return this.#judge([signed]);

@@ -2,7 +2,7 @@
 
 import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
 import type { TargetImage } from '../../../src/ports/vmm/disk-images.ts';
-import { compactRun } from '../../../src/protocols/migration/digest-runs.ts';
+import { compactDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import { blockCountOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
@@ -28,7 +28,7 @@ export function simDiskHost(guests: HostGuests): DiskHost {
       digests: (firstPage, pageCount, done) =>
         guests.answer(done, () => {
           return attempt(() => [
-            compactRun(existing(storage, file).digests(firstPage, pageCount, digestKey)),
+            compactDigestRun(existing(storage, file).digests(firstPage, pageCount, digestKey)),
           ]);
         }),
       close: (done) => guests.answer(done, () => succeeded(undefined)),
@@ -49,7 +49,7 @@ export function simProcessDisks({ block, reference }: GuestProcess): ProcessDisk
   const socketPath = `${reference.socketPath}-nbd`;
   return {
     socketPath,
-    hasSocket: () => block.serverPath === socketPath,
+    hasNbdSocket: () => block.serverPath === socketPath,
     openFiles: () => block.images.flatMap(({ chain }) => chain.map(({ path }) => path)),
   };
 }

@@ -4,7 +4,12 @@
  */
 import { PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import type { PageSendCounters, PageSender } from '../../../src/ports/transport.ts';
-import type { Closable, DiskReader, Lane, WantedBlocks } from '../../../src/ports/vmm/disk-host.ts';
+import type {
+  BlockSelection,
+  Closable,
+  DiskReader,
+  DiskTransferOptions,
+} from '../../../src/ports/vmm/disk-host.ts';
 import type { OutgoingDisk } from '../../../src/ports/vmm/disk-parameters.ts';
 import { blockCountOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import {
@@ -24,7 +29,7 @@ const READ_US = [100, 4_000] as const;
 
 export class SimDiskReader implements DiskReader {
   sentPages = 0;
-  seenBytes = 0;
+  scannedBytes = 0;
   readonly #guests: HostGuests;
   readonly #socketPath: string;
   readonly #staging: SimMemory;
@@ -35,7 +40,12 @@ export class SimDiskReader implements DiskReader {
   #error: DwcpError | null = null;
   #waiting: { readonly isOver: () => boolean; readonly done: Completion<void> } | null = null;
 
-  constructor(guests: HostGuests, { disk, offer }: OutgoingDisk, lane: Lane, socketPath: string) {
+  constructor(
+    guests: HostGuests,
+    { disk, offer }: OutgoingDisk,
+    lane: DiskTransferOptions,
+    socketPath: string,
+  ) {
     const { link, ...name } = lane;
     this.#guests = guests;
     this.#socketPath = socketPath;
@@ -58,13 +68,13 @@ export class SimDiskReader implements DiskReader {
     this.#wake();
   }
 
-  read(exportName: string, wanted: WantedBlocks, done: Completion<void>): void {
+  read(exportName: string, wanted: BlockSelection, done: Completion<void>): void {
     const { pageCount } = this.#staging;
     const batch = new SimPageSet(pageCount);
     const readFrom = (first: number): void =>
       this.#guests.later(READ_US, () => {
         const served = this.#export(exportName);
-        this.seenBytes = 0;
+        this.scannedBytes = 0;
         if (!served.ok) return done(served);
         const end = Math.min(pageCount, first + BLOCKS_PER_READ);
         for (let block = first; block < end; block += 1) {
@@ -73,7 +83,7 @@ export class SimDiskReader implements DiskReader {
           batch.add(block);
         }
         if (end === pageCount) return done(succeeded(this.#send(batch)));
-        this.seenBytes = end * PAGE_BYTES;
+        this.scannedBytes = end * PAGE_BYTES;
         readFrom(end);
       });
     readFrom(0);
@@ -119,7 +129,7 @@ export class SimDiskReader implements DiskReader {
     this.#sender.send(batch);
   }
 
-  #isWanted({ node, bitmaps }: BlockExport, wanted: WantedBlocks, block: number): boolean {
+  #isWanted({ node, bitmaps }: BlockExport, wanted: BlockSelection, block: number): boolean {
     if (wanted.kind === 'index') return false;
     if (wanted.kind === 'dirty') return bitmaps.get(wanted.bitmap)?.blocks.has(block) === true;
     if (this.#survey === null) return !node.image.isZero(block);

@@ -3,7 +3,7 @@
  * it is ready for surveys) over a simulated link. One page is enough, because simulated disks are
  * small.
  */
-import type { Closable, Lane } from '../../../src/ports/vmm/disk-host.ts';
+import type { Closable, DiskTransferOptions } from '../../../src/ports/vmm/disk-host.ts';
 import { type Completion, failed, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { SimMemory, SimPageSet, SimRegion } from '../memory.ts';
@@ -14,7 +14,11 @@ import { SimMemory, SimPageSet, SimRegion } from '../memory.ts';
  */
 const SURVEY_TRANSFER = 2 ** 47;
 
-export function sendSurvey(lane: Lane, hashes: Uint8Array, done: Completion<void>): Closable {
+export function sendSurvey(
+  lane: DiskTransferOptions,
+  hashes: Uint8Array,
+  done: Completion<void>,
+): Closable {
   const memory = new SimMemory(1);
   memory.bytes.set(hashes);
   let isAnswered = false;
@@ -30,7 +34,7 @@ export function sendSurvey(lane: Lane, hashes: Uint8Array, done: Completion<void
 
 export function receiveSurvey(
   guests: HostGuests,
-  lane: Lane,
+  lane: DiskTransferOptions,
   done: Completion<Uint8Array>,
 ): Closable {
   let isAnswered = false;
@@ -42,7 +46,7 @@ export function receiveSurvey(
   return lane.link.receivePages(transferOf(lane, memory), ({ error }) => answer(failed(error)));
 }
 
-function transferOf({ transferId, epoch, digestKey }: Lane, memory: SimMemory) {
+function transferOf({ transferId, epoch, digestKey }: DiskTransferOptions, memory: SimMemory) {
   return {
     transferId: transferId + SURVEY_TRANSFER,
     epoch,

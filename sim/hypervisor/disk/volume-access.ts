@@ -93,7 +93,7 @@ export function simProcessStorage(
         done(succeeded(undefined));
       }),
     // Far less than in reality, so that a run has time for many migrations.
-    cephForgetsAfterMs: 500,
+    cephStaleClientMs: 500,
     hasCephClient: () => processOf().block.nodes.some(({ access }) => access.kind === 'ceph'),
     runCephClient: (done) => {
       const process = processOf();

@@ -2,8 +2,12 @@
 
 import { DISK_SECRET_BYTES } from '../../../src/native.ts';
 import { type DigestKey, type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
-import type { Closable, DiskWriter, Lane } from '../../../src/ports/vmm/disk-host.ts';
-import { perPageRun } from '../../../src/protocols/migration/digest-runs.ts';
+import type {
+  Closable,
+  DiskTransferOptions,
+  DiskWriter,
+} from '../../../src/ports/vmm/disk-host.ts';
+import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import {
   type Completion,
   type DwcpError,
@@ -28,7 +32,7 @@ export class SimDiskWriter implements DiskWriter {
   readonly #image: SimImage;
   readonly #digestKey: DigestKey;
   readonly #transfers: Closable[] = [];
-  #lane: Lane | null = null;
+  #lane: DiskTransferOptions | null = null;
   /** The block digests, computed when the image is closed. */
   #digests: Uint8Array | null = null;
 
@@ -40,7 +44,7 @@ export class SimDiskWriter implements DiskWriter {
     image.writer = guests.host.name;
   }
 
-  receive(lane: Lane, onFailure: (error: DwcpError) => void): void {
+  receive(lane: DiskTransferOptions, onFailure: (error: DwcpError) => void): void {
     const { link, transferId, epoch, digestKey } = lane;
     const transfer = { transferId, epoch, digestKey, region: new SimRegion(this.#image) };
     this.#lane = lane;
@@ -53,7 +57,9 @@ export class SimDiskWriter implements DiskWriter {
       hasHashes ? 'a target was surveyed' : 'a VM returned to the image that it left',
     );
     const hashes = this.#image.hashes(0, hasHashes ? this.#image.pageCount : 0);
-    const sent = attempt(() => this.#transfers.push(sendSurvey(this.#lane as Lane, hashes, done)));
+    const sent = attempt(() =>
+      this.#transfers.push(sendSurvey(this.#lane as DiskTransferOptions, hashes, done)),
+    );
     if (!sent.ok) this.#guests.answer(done, () => sent);
   }
 
@@ -76,7 +82,7 @@ export class SimDiskWriter implements DiskWriter {
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const all = this.#digests ?? this.#image.digests(0, this.#image.pageCount, this.#digestKey);
     const at = firstPage * PAGE_DIGEST_BYTES;
-    const run = perPageRun(all.slice(at, at + pageCount * PAGE_DIGEST_BYTES));
+    const run = perPageDigestRun(all.slice(at, at + pageCount * PAGE_DIGEST_BYTES));
     this.#guests.answer(done, () => succeeded([run]));
   }
 }

@@ -63,7 +63,7 @@ export class SimFeeder implements Feeder {
     return !this.#isClosed && isKept && !this.#hasRamEnded;
   }
 
-  allowConnection(): (connection: DedicatedConnection) => void {
+  allowDedicatedConnection(): (connection: DedicatedConnection) => void {
     return (connection) => {
       const end = this.#guests.sockets.connect(descriptorPath(connection.fd()), 'agent');
       if (this.#isQemuLost || end === null) return connection.close();

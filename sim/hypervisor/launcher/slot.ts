@@ -34,9 +34,9 @@ const REPLACEMENT_US = [2_000, 600_000] as const;
 
 export class SimSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
-  readonly keepsRam: boolean;
-  readonly mayFillBeforeLaunch: boolean;
-  readonly hasFormerRam: boolean;
+  readonly keepsRamOnQemuExit: boolean;
+  readonly mayFillRamBeforeLaunch: boolean;
+  readonly hasRamFromEarlierAttempt: boolean;
   readonly #guests: HostGuests;
   readonly #options: IncomingOptions;
   readonly #diskFiles: readonly string[];
@@ -57,10 +57,10 @@ export class SimSlot implements DestinationSlot {
     this.#settings = parameters.settings;
     this.#diskFiles = parameters.vm?.drives.flatMap(({ medium }) => medium?.file ?? []) ?? [];
     this.isDirectOffered = parameters.isDirectOffered;
-    this.keepsRam = description.launch['hasSharedRam'] === true;
-    this.mayFillBeforeLaunch = this.keepsRam && guests.world.fillsEarly === true;
-    this.hasFormerRam = formerRam !== null;
-    this.#ram = formerRam ?? (this.keepsRam ? new SimRamFile(this.#pageCount) : null);
+    this.keepsRamOnQemuExit = description.launch['hasSharedRam'] === true;
+    this.mayFillRamBeforeLaunch = this.keepsRamOnQemuExit && guests.world.fillsEarly === true;
+    this.hasRamFromEarlierAttempt = formerRam !== null;
+    this.#ram = formerRam ?? (this.keepsRamOnQemuExit ? new SimRamFile(this.#pageCount) : null);
   }
 
   launch(done: Completion<LaunchedQemu>): void {
@@ -95,7 +95,10 @@ export class SimSlot implements DestinationSlot {
     });
     recordQemu(qemu, 'stopped');
     const isAgain = this.#started.length > 0;
-    world.sometimes('a destination QEMU was started again on its RAM', isAgain && this.keepsRam);
+    world.sometimes(
+      'a destination QEMU was started again on its RAM',
+      isAgain && this.keepsRamOnQemuExit,
+    );
     this.#started.push(qemu);
     injectDestinationFaults(guests, qemu, this.#options.mayPostcopy === true);
     return {

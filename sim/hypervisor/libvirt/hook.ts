@@ -21,7 +21,7 @@ export class SimHook implements DomainHook {
     });
   }
 
-  guarded(): readonly string[] {
+  guardedUuids(): readonly string[] {
     return this.#uuids;
   }
 

@@ -147,7 +147,7 @@ export class LibvirtMachine {
         simSourceMemory(guests, process).openDigests(key, done);
       },
       openFeeder: (options) => new SimFeeder(guests, options),
-      openArrivedDigests: (pid, { digestKey }) =>
+      openDestinationDigests: (pid, { digestKey }) =>
         simRamDigests(guests, () => requireAlive(this.qemu(pid)), digestKey),
     };
   }

@@ -1,6 +1,6 @@
 /** The `DomainRam` port: the direct path's access to the RAM files of modelled domains. */
 import { passThroughCarrier } from '../../../src/hypervisors/vmm/carrier.ts';
-import type { DeviceCarrier, DomainRam } from '../../../src/ports/libvirt/memory.ts';
+import type { DeviceStateCarrier, DomainRam } from '../../../src/ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
@@ -33,8 +33,8 @@ export function simDomainRam(machine: LibvirtMachine): DomainRam {
       if (ram === null || !isAlive) return null;
       return { layout: `pc.ram ${ram.pageCount}`, sizeBytes: ram.pageCount * PAGE_BYTES };
     },
-    findDirectObstacle: (_process, done) => guests.answer(done, () => succeeded(null)),
-    track: (pid) => {
+    findDirectPathObstacle: (_process, done) => guests.answer(done, () => succeeded(null)),
+    trackWrites: (pid) => {
       const qemu = machine.qemu(pid);
       const ram = ramOf(qemu);
       const region = new SimRegion(ram, () => qemu.catchUp());
@@ -46,7 +46,7 @@ export function simDomainRam(machine: LibvirtMachine): DomainRam {
       const host = simPageHost(guests, () => qemu);
       return { host, region: new SimRegion(ram) };
     },
-    openCarrier: (options, onPaused) => deviceCarrier(guests, options, onPaused),
+    openDeviceStateCarrier: (options, onPaused) => deviceCarrier(guests, options, onPaused),
     hasKsmMergedPages: () => guests.host.world.buggify('KSM has merged pages of a domain'),
     restrictRamFiles: () => {},
     offer: () => {
@@ -63,7 +63,7 @@ function deviceCarrier(
   guests: HostGuests,
   options: CarrierOptions,
   onPaused: () => void,
-): DeviceCarrier {
+): DeviceStateCarrier {
   const { sockets } = guests;
   const listenPath = `${options.listenPath}.filtered`;
   const whole = passThroughCarrier({ ...options, listenPath }, (run) =>

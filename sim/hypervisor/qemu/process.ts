@@ -113,7 +113,7 @@ export class SimQemuProcess implements QemuProcess {
     this.#connection = null;
   }
 
-  lastOutput(): string {
+  logTail(): string {
     return this.qemu.output;
   }
 

@@ -20,7 +20,7 @@ export function recordQemu(qemu: GuestProcess, cause: 'own' | 'stopped'): void {
   const run = runRecordsOf(qemu);
   const memoryBytes = qemu.memory.pageCount * PAGE_BYTES;
   try {
-    run.writeGuest({
+    run.writeGuestRecord({
       qmpPath: qemu.reference.socketPath,
       memoryBytes,
       machine: {},

@@ -54,10 +54,10 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
 function filesOf(qemu: SimQemu): GuestFiles {
   const run = runRecordsOf(qemu);
   return {
-    streamSocket: (transferId) => `${qemu.reference.socketPath}-out-${transferId}`,
-    savedSettings: () => run.savedSettings(),
-    saveSettings: (settings) => run.saveSettings(settings),
-    forgetSettings: () => run.forgetSettings(),
+    newStreamSocketPath: (transferId) => `${qemu.reference.socketPath}-out-${transferId}`,
+    savedMigrationSettings: () => run.savedSettings(),
+    saveMigrationSettings: (settings) => run.saveSettings(settings),
+    forgetMigrationSettings: () => run.forgetSettings(),
     placeFiles: () => {},
     release: () => run.release(),
   };
@@ -89,7 +89,7 @@ function inspectorOf(
     checkUnchanged: (described, done) =>
       runSteps(clock, checkDrivesUnchanged(process, described), done),
     commandLine: () => [],
-    imagePlaces: () => {
+    imagePathContext: () => {
       const files = process.qemu.block.images.map(({ path }) => path);
       const sharedFiles = new Set(files.filter((file) => file.startsWith('/shared/')));
       return { resolve: (file) => file, sharedFiles };

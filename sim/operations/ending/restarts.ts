@@ -58,6 +58,6 @@ export function* endDrill(op: Operator): Script {
 function reportedWaitReasons(op: Operator, vm: string): readonly (string | undefined)[] {
   return op.agents
     .flatMap((host) => op.site.agents.node(host) ?? [])
-    .map(({ vms, view }) => vmsAwaitingRestart(vms.knowledge, view.restartObstacles))
+    .map(({ vms, view }) => vmsAwaitingRestart(vms.knowledge, view.restartErrorByVm))
     .map((waiting) => waiting.find((each) => each.vm === vm)?.waitsFor);
 }

@@ -32,7 +32,7 @@ export function virshStart(
   const daemon = responsiveDaemonOf(site, host);
   const domain = daemon?.domain(vm.name);
   if (!daemon || !domain) return done();
-  const isManaged = daemon.hook.guarded().includes(domain.id.uuid);
+  const isManaged = daemon.hook.guardedUuids().includes(domain.id.uuid);
   let isOver = false;
   const end = (started?: Outcome<void>): void => {
     const isRefused = started?.ok === false && started.error.message.startsWith('Hook');

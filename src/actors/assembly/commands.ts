@@ -41,7 +41,7 @@ import { acceptSpec } from '../definitions/definition.ts';
 import { acceptChange } from '../era/proposals.ts';
 import type { ActorRef } from '../host/system.ts';
 import { type MigrationIds, newMigrationId } from '../ids.ts';
-import { contradictoryChoiceError } from '../node/custody/claim-errors.ts';
+import { discardAndResumeError } from '../node/custody/claim-errors.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import { acceptGuestName, acceptMigrateOptions } from '../options/accept.ts';
 import type { PlacementActorMessage } from '../placement/placement.ts';
@@ -97,7 +97,7 @@ export class NodeCommands {
     }, done);
   }
 
-  localDomains(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
+  listLocalDomainNames(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
     this.#dependencies.vms.domains.names(which, done);
   }
 
@@ -122,7 +122,7 @@ export class NodeCommands {
     const { actor, vms } = this.#dependencies;
     if (vms.knowledge.domains.get(vm) !== null)
       return vms.run(new ReleaseDomain(vm, vms.knowledge), done);
-    this.#tell<NodeMessage>(actor, done, () => ({ type: 'release', guestName: vm, done }));
+    this.#tellOrFail<NodeMessage>(actor, done, () => ({ type: 'release', guestName: vm, done }));
   }
 
   start(vm: string, options: { readonly host?: string }, done: Completion<VmPlace>): void {
@@ -148,8 +148,8 @@ export class NodeCommands {
     done: Completion<ClaimReceipt>,
   ): void {
     const { from, discardCopy, resumeCopy } = parameters;
-    if (discardCopy && resumeCopy) return done(failed(contradictoryChoiceError()));
-    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
+    if (discardCopy && resumeCopy) return done(failed(discardAndResumeError()));
+    this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'claim',
       done,
       guestName: acceptGuestName(vm),
@@ -184,7 +184,7 @@ export class NodeCommands {
     { isPowerOff = false }: ShutdownOptions,
     done: Completion<ShutdownProgress>,
   ): void {
-    this.#tell<ShutdownMessage>(this.#dependencies.vms.shutdown, done, () => ({
+    this.#tellOrFail<ShutdownMessage>(this.#dependencies.vms.shutdown, done, () => ({
       type: 'prepare',
       isPowerOff,
       done,
@@ -192,8 +192,8 @@ export class NodeCommands {
   }
 
   /** Asks every host for its resources and its VMs. */
-  survey(done: Completion<Cluster>): void {
-    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
+  surveyCluster(done: Completion<Cluster>): void {
+    this.#tellOrFail<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
       type: 'survey',
       done,
     }));
@@ -201,20 +201,20 @@ export class NodeCommands {
 
   proposePlan(goal: PlanGoal, done: Completion<Plan>): void {
     const hint = 'See the options of a plan with: dwcp evacuate --help';
-    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => {
+    this.#tellOrFail<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => {
       return { type: 'propose', goal: validate(goalSchema, goal, 'the goal', hint), done };
     });
   }
 
   runPlan(planId: string, operator: string, done: Completion<Plan>): void {
-    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => {
+    this.#tellOrFail<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => {
       const name = validateInput(operatorName, 'the operator', operator);
       return { type: 'run', planId, operator: name, done };
     });
   }
 
   cutoverPlan(planId: string, done: Completion<Plan>): void {
-    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
+    this.#tellOrFail<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
       type: 'cutover',
       planId,
       done,
@@ -222,7 +222,7 @@ export class NodeCommands {
   }
 
   stopPlan(planId: string, done: Completion<Plan>): void {
-    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
+    this.#tellOrFail<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
       type: 'stop',
       planId,
       done,
@@ -243,7 +243,7 @@ export class NodeCommands {
     done: Completion<MigrationReceipt>,
     ids: MigrationIds = newMigrationId(this.#dependencies.random),
   ): string {
-    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
+    this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'migrate',
       ...ids,
       mayWait: true,
@@ -255,7 +255,7 @@ export class NodeCommands {
   }
 
   cancel(migrationId: string, done: Completion<void>): void {
-    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
+    this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'cancel',
       migrationId,
       done,
@@ -263,7 +263,7 @@ export class NodeCommands {
   }
 
   cutover(migrationId: string, done: Completion<void>): void {
-    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
+    this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'cutover',
       migrationId,
       done,
@@ -272,13 +272,13 @@ export class NodeCommands {
 
   /** Changes the cluster's membership. A host leaves the cluster by removing itself. */
   changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void {
-    this.#tell<ChangesMessage>(this.#dependencies.changes, done, () => {
+    this.#tellOrFail<ChangesMessage>(this.#dependencies.changes, done, () => {
       return { type: 'change', change: acceptChange(change), done };
     });
   }
 
   joinGroup(address: HostPort, done: Completion<readonly GroupMember[]>): void {
-    this.#tell<ChangesMessage>(this.#dependencies.changes, done, () => {
+    this.#tellOrFail<ChangesMessage>(this.#dependencies.changes, done, () => {
       return { type: 'join', address: validateInput(addressForm, 'the address', address), done };
     });
   }
@@ -294,7 +294,7 @@ export class NodeCommands {
    * Sends the actor the message that `message` builds. If `message` throws for bad input, or the
    * actor refuses the message, `done` fails.
    */
-  #tell<M>(actor: ActorRef<M>, done: Completion<never>, message: () => M): void {
+  #tellOrFail<M>(actor: ActorRef<M>, done: Completion<never>, message: () => M): void {
     const accepted = outcomeOf(message);
     if (!accepted.ok) return done(accepted);
     if (actor.tell(accepted.value) !== 'accepted')

@@ -11,7 +11,7 @@ import { HOST_RECORDS } from '../../hypervisors/host-records.ts';
 import { type RecordRead, readRecordFile, valueIfPresent } from '../../hypervisors/record-file.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
-import { votersOf } from '../consensus/voters.ts';
+import { configuredInitialVoters } from '../consensus/voters.ts';
 import type { SpawnedNode, SpawnNodeOptions } from './spawn.ts';
 
 type HostPaths = Pick<StartNodeOptions, 'dataDir' | 'identity'>;
@@ -85,23 +85,23 @@ export async function formerPeersOf(
 }
 
 function bootstrapsAlone(options: StartNodeOptions): boolean {
-  const voters = votersOf(options);
+  const voters = configuredInitialVoters(options);
   return voters.length === 1 && voters[0] === options.id;
 }
 
 function readPeersFile(host: HostPaths): RecordRead<z.infer<typeof peersFileSchema>> {
-  return readRecordFile(HOST_RECORDS, peersFileOf(host), (text) =>
+  return readRecordFile(HOST_RECORDS, peersFilePathOf(host), (text) =>
     peersFileSchema.parse(JSON.parse(text)),
   );
 }
 
 function writePeersFile(host: HostPaths, hasPeers: boolean, peers: readonly PeerAddress[]): void {
   replaceFile(
-    peersFileOf(host),
+    peersFilePathOf(host),
     `${JSON.stringify({ dataDir: resolve(host.dataDir), hasPeers, peers })}\n`,
   );
 }
 
-function peersFileOf({ identity }: HostPaths): string {
+function peersFilePathOf({ identity }: HostPaths): string {
   return `${identity.certFile}.peers`;
 }

@@ -2,7 +2,7 @@
 import type { Logger } from 'pino';
 import type { Credentials } from '../../identity/credentials.ts';
 import { expiryWarnings } from '../../identity/expiry.ts';
-import type { Renewal } from '../../identity/online/renewal.ts';
+import type { CredentialRenewal } from '../../identity/online/renewal.ts';
 import { watchRevocationFiles } from '../../identity/revocation-watch.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { NodeView } from '../view/view.ts';
@@ -19,7 +19,7 @@ export interface HostIdentity {
 export class IdentityOnDisk implements HostIdentity {
   readonly #credentials: Credentials;
   readonly #sharedCgroupReason: () => string | null;
-  #renewal: Renewal | undefined;
+  #renewal: CredentialRenewal | undefined;
   #endWatch: () => void = () => {};
 
   constructor(credentials: Credentials, sharedCgroupReason: () => string | null) {
@@ -44,7 +44,11 @@ export class IdentityOnDisk implements HostIdentity {
   }
 
   /** Logs the warnings once a day, and reloads the revocation files when they change. */
-  watch({ events$ }: NodeView, logger: Logger | undefined, renewal: Renewal | undefined): void {
+  watch(
+    { events$ }: NodeView,
+    logger: Logger | undefined,
+    renewal: CredentialRenewal | undefined,
+  ): void {
     this.#renewal = renewal;
     const logWarnings = (): void => {
       for (const warning of this.warnings()) logger?.warn(warning);

@@ -8,10 +8,10 @@ export function withHostRecord(
   member: GroupMember,
   view: Pick<NodeView, 'hostRecordOf' | 'links'>,
   self: string,
-  predatesFormat: boolean,
+  predatesDataFormat3: boolean,
 ): GroupMember {
   const record = view.hostRecordOf(member.host);
-  if (predatesFormat) {
+  if (predatesDataFormat3) {
     // The first release answers no probes, so its link is the only sign of life.
     const health = view.links.has(member.host) ? 'alive' : member.health;
     return { ...member, record, health, isOlder: true };
@@ -19,9 +19,9 @@ export function withHostRecord(
   const [memberVersion, localVersion] = [record, view.hostRecordOf(self)].map(
     (each) => each?.versions['dwcp'],
   );
-  const isOlder =
+  const runsOlderRelease =
     memberVersion !== undefined &&
     localVersion !== undefined &&
     VERSION_COLLATOR.compare(memberVersion, localVersion) < 0;
-  return { ...member, record, ...(isOlder && { isOlder }) };
+  return { ...member, record, ...(runsOlderRelease && { isOlder: runsOlderRelease }) };
 }

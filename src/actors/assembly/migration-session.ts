@@ -41,7 +41,7 @@ export function startMigration(
   const done = runCancellable(migrate, { signal, timeoutMs }, cancel);
   // A refused migration never starts, so nothing else would complete `progress$`, and its
   // subscribers would hang.
-  done.catch(() => view.complete(migrationId));
+  done.catch(() => view.completeMigrationProgress(migrationId));
   return {
     id: migrationId,
     progress$,

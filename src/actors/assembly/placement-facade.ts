@@ -49,7 +49,7 @@ export class PlacementFacade implements Placement {
   }
 
   async explain(vm: string): Promise<readonly HostVerdict[]> {
-    const cluster = await this.#survey();
+    const cluster = await this.#surveyCluster();
     const checker = new PlacementChecker(cluster);
     const index = checker.vm(vm);
     if (index === undefined) throw unknownVmError(vm, cluster.unresponsiveHosts);
@@ -57,7 +57,7 @@ export class PlacementFacade implements Placement {
   }
 
   async moves(): Promise<GroupMoves> {
-    const { hosts, unresponsiveHosts } = await this.#survey();
+    const { hosts, unresponsiveHosts } = await this.#surveyCluster();
     const migrations = hosts
       .flatMap((host) => host.moves)
       .map(({ profile: _, ...migration }) => migration);
@@ -66,7 +66,7 @@ export class PlacementFacade implements Placement {
 
   attribute(migrationId: string, operator: string): void {
     const name = validateInput(operatorName, 'the operator', operator);
-    this.#placement.history.attribute(migrationId, { operator: name, planId: null });
+    this.#placement.history.recordRequester(migrationId, { operator: name, planId: null });
   }
 
   run(planId: string, operator: string): Promise<Plan> {
@@ -97,7 +97,7 @@ export class PlacementFacade implements Placement {
     return this.#forecasts.list();
   }
 
-  #survey(): Promise<Cluster> {
-    return this.#calls.begin((done) => this.#commands.survey(done));
+  #surveyCluster(): Promise<Cluster> {
+    return this.#calls.begin((done) => this.#commands.surveyCluster(done));
   }
 }

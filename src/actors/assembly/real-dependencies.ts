@@ -29,7 +29,7 @@ import { rdmaUnavailableReason } from '../../transports/rdma-ability.ts';
 import { createTlsControlTransport } from '../../transports/tls-control.ts';
 import { succeeded } from '../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../util/promised.ts';
-import { atOnce } from '../../util/slices.ts';
+import { runToCompletion } from '../../util/slices.ts';
 import { createPbftDependencies } from '../pbft/open.ts';
 import { realVmPorts } from '../vms/real-ports.ts';
 import type { NodeDependencies, NodePbft, NodeRaftLog } from './start.ts';
@@ -66,7 +66,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
       domains: realLocalLibvirt(accepted, {
         ...domainHost,
         declareShared: (id, sharedDisks) => libvirt.declareShared(id, sharedDisks),
-        reviewOrphans: () => libvirt.reviewOrphans(),
+        retryOrphanCleanup: () => libvirt.reviewOrphans(),
         attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
       }),
     }),
@@ -78,7 +78,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
     makePbft: createNodePbft,
     digest: sha256Hex,
     capacity: () => ({
-      freeMemoryBytes: atOnce(committableWithHugeBytes({ memoryOvercommit })),
+      freeMemoryBytes: runToCompletion(committableWithHugeBytes({ memoryOvercommit })),
       machine: { ...machine, hypervisor: canRunDomains() ? ['libvirt'] : [] },
       probe,
     }),

@@ -9,7 +9,7 @@ import { NodeView } from '../view/view.ts';
 
 const POLL_INTERVAL_US = 1_000;
 /** The wait needs a bound, because a recovered VM that ends at once is never listed. */
-const POLLS_MAX = 200;
+const RECOVERY_POLLS_MAX = 200;
 
 export function recoveredView({
   unresponsive,
@@ -25,7 +25,7 @@ export function recoveredView({
     ...incoming.map(({ record }) => record.terms),
     ...[...arrivals, ...frozenMigrations].map(({ record }) => record),
   ];
-  view.isRecoveryListed = () =>
+  view.hasListedRecoveredVms = () =>
     guests.every(({ guest }) => view.guests.has(guest.reference.name)) &&
     migrations.every(({ migrationId }) => view.migrations.has(migrationIdOfAttempt(migrationId)));
   return view;
@@ -38,7 +38,7 @@ export function whenRecoveryListed(
   done: () => void,
   polls: number = 0,
 ): void {
-  if (view.isRecoveryListed() || polls === POLLS_MAX) return done();
+  if (view.hasListedRecoveredVms() || polls === RECOVERY_POLLS_MAX) return done();
   clock.setTimer(clock.nowUs() + POLL_INTERVAL_US, () =>
     whenRecoveryListed(view, clock, done, polls + 1),
   );

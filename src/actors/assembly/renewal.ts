@@ -1,7 +1,7 @@
 /** Connects the renewal of certificates to a node's view of its cluster. */
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import type { Credentials } from '../../identity/credentials.ts';
-import type { Renewal } from '../../identity/online/renewal.ts';
+import type { CredentialRenewal } from '../../identity/online/renewal.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
 import { toPromise } from '../../util/promised.ts';
@@ -12,7 +12,7 @@ const LOG_CATCH_UP_TIMEOUT_MS = 10_000;
 export interface NodeRenewal {
   /** Drops connections until `start`, because the port opens before the node is complete. */
   readonly service: SharedPortService;
-  start(node: SpawnedNode, reload: () => void): Renewal;
+  start(node: SpawnedNode, reload: () => void): CredentialRenewal;
 }
 
 /** Null without `identity.renew`, which spares the slow loading of the X.509 library. */
@@ -24,9 +24,9 @@ export async function loadRenewal(
   if (renew !== true || crlFile === undefined) return null;
   const renewalModule = await import('../../identity/online/renewal.ts');
   const { AUTHORITY_ALPN: protocol } = await import('../../identity/online/exchange.ts');
-  let renewal: Renewal | null = null;
-  const start: NodeRenewal['start'] = ({ ownership, log, peers }, reload) => {
-    renewal = new renewalModule.Renewal({
+  let renewal: CredentialRenewal | null = null;
+  const start: NodeRenewal['start'] = ({ ownership, log, peers }, reloadCredentials) => {
+    renewal = new renewalModule.CredentialRenewal({
       files: { ...identity, crlFile },
       credentials,
       electionMs: group?.electionMs ?? NODE_DEFAULTS.electionMs,
@@ -39,7 +39,7 @@ export async function loadRenewal(
         return log.machine.hosts.get(host) !== null;
       },
       isByzantine: () => log.machine.eraVoting.era.engine === 'pbft',
-      reload,
+      reloadCredentials,
       log: (level, message) => logger?.[level](message),
     });
     return renewal;

@@ -218,7 +218,7 @@ export class RunningNode implements DwcpNode {
     const { vms, view } = this.#node;
     return [
       ...this.#dependencies.identity.warnings(),
-      ...view.fenceWarnings.values(),
+      ...view.fenceWarningByHost.values(),
       ...unfinishedStopWarnings(vms.knowledge),
       ...this.#dependencies.embedder.warnings(),
     ];
@@ -226,7 +226,7 @@ export class RunningNode implements DwcpNode {
 
   waitingVms(): readonly WaitingVm[] {
     const { vms, view, log } = this.#node;
-    return log.hasCaughtUp ? vmsAwaitingRestart(vms.knowledge, view.restartObstacles) : [];
+    return log.hasCaughtUp ? vmsAwaitingRestart(vms.knowledge, view.restartErrorByVm) : [];
   }
 
   mayStillRun(vm: string): boolean {
@@ -234,7 +234,7 @@ export class RunningNode implements DwcpNode {
   }
 
   hostProblems(): readonly string[] {
-    const notMountedErrors = [...this.#node.view.restartObstacles.values()].filter(
+    const notMountedErrors = [...this.#node.view.restartErrorByVm.values()].filter(
       ({ code }) => code === 'ERR_DWCP_NOT_MOUNTED',
     );
     const problems = [this.#node.commands.hookProblem() ?? [], notMountedErrors].flat();
@@ -287,7 +287,7 @@ export class RunningNode implements DwcpNode {
       id: newMigrationId(this.#dependencies.random).migrationId,
       guestName: acceptGuestName(guestName),
       options: acceptMigrateOptions(options),
-      linkBytesPerSec: this.#node.placement.rates.expected(options.to),
+      linkBytesPerSec: this.#node.placement.rates.expectedBytesPerSec(options.to),
       done,
     });
     return this.#callNodeActor(command, { signal, timeoutMs });

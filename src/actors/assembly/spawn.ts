@@ -22,7 +22,7 @@ import { LARGE_DISKS_FEATURE } from '../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
-import { votersOf } from '../consensus/voters.ts';
+import { configuredInitialVoters } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
 import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
@@ -130,7 +130,7 @@ export function spawnNode(
   done: Completion<SpawnedNode>,
 ): void {
   const { storage } = dependencies;
-  const voters = votersOf(options);
+  const voters = configuredInitialVoters(options);
   const { id } = options;
   const { bootId } = dependencies.vms;
   const endReports = bootId === undefined ? null : new EndReports(id, bootId, storage);
@@ -314,7 +314,7 @@ function spawnActors(
   const changes = spawnChanges(host, group);
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
-      ...withHostRecord(member, view, self, guard.predatesFormat(member.host)),
+      ...withHostRecord(member, view, self, guard.predatesDataFormat3(member.host)),
       ...vms.shutdownWaitOf(member.host),
       ...(placement.drains.isWitness(member.host)
         ? { isWitness: true }
@@ -365,7 +365,7 @@ function spawnActors(
     const { eraVoting, hosts } = log.machine;
     // Under PBFT, an incoming connection from a non-member must not add it to the known peers.
     if (eraVoting.era.engine === 'raft' || hosts.get(peer) !== null)
-      peers.learnedPeers(peer, address);
+      peers.learnPeerAndOpenLink(peer, address);
   };
   const transport = spawnLinks(host, {
     ...linksOptions(options, dependencies, peers),
@@ -378,7 +378,7 @@ function spawnActors(
     onListening,
     onAddressAnnounced: onIncomingConnection,
     isNameTaken: (peer) => onDemandLinks.isNameTaken(peer),
-    onUnlinkedPeerDial: (peer) => peers.dialledBy(peer),
+    onUnlinkedPeerDial: (peer) => peers.acceptDialFrom(peer),
   });
 }
 

@@ -16,7 +16,7 @@ import type { VmPorts } from '../../ports/vms.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { processCpuUs } from '../../system/cpu.ts';
-import { linkSamples } from '../../system/link-samples.ts';
+import { createLinkSampleStore } from '../../system/link-samples.ts';
 import { lastAddressOf, resolveHost } from '../../transports/host-names.ts';
 import { FileShelf } from '../../transports/state/file-shelf.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
@@ -117,7 +117,7 @@ export async function startNodeFrom(
     assembly = new NodeAssembly(options, {
       host,
       stateStore: new FileShelf(join(options.dataDir, 'state')),
-      linkSamples: linkSamples(join(options.dataDir, 'links')),
+      linkSamples: createLinkSampleStore(join(options.dataDir, 'links')),
     });
     const admitVms = assembly.holdAdmissions();
     const protocols = [...assembly.protocols, stateCarrier.state.protocol];

@@ -14,7 +14,7 @@ import type { NodeCommands } from './commands.ts';
 
 export function domainsFacade(commands: NodeCommands, calls: PendingCalls): Domains {
   return {
-    local: (which = 'all') => calls.begin((done) => commands.localDomains(which, done)),
+    local: (which = 'all') => calls.begin((done) => commands.listLocalDomainNames(which, done)),
     list: () => toPromise((done) => commands.domains(done)),
     summaries: () => toPromise((done) => commands.domainSummaries(done)),
     objectionTo: (vm) => commands.objectionToDomain(vm),

@@ -90,17 +90,21 @@ export class AppliedLog {
   }
 
   get machine(): OwnershipMachine {
-    return this.#now.machine;
+    return this.#currentState.machine;
   }
 
   /** The position of the last applied entry. */
-  get point(): LogPoint {
-    return { era: this.machine.eraVoting.era.number, index: this.#now.appliedIndex };
+  get lastAppliedPoint(): LogPoint {
+    return { era: this.machine.eraVoting.era.number, index: this.#currentState.appliedIndex };
   }
 
   /** The end of this host's log, which may not be committed. */
   end(): Omit<LogTail, 'applyTo'> {
-    const { lastTerm = 0, lastIndex = this.#now.appliedIndex, election } = this.#now.tail?.() ?? {};
+    const {
+      lastTerm = 0,
+      lastIndex = this.#currentState.appliedIndex,
+      election,
+    } = this.#currentState.tail?.() ?? {};
     return { lastTerm, lastIndex, election };
   }
 
@@ -108,10 +112,10 @@ export class AppliedLog {
    * A copy of the state after that entry. A voter that restarted without a quorum has applied only
    * its snapshot, so this is all that it knows. Expensive.
    */
-  lastState(): OwnershipMachine {
+  stateAtLogEnd(): OwnershipMachine {
     const { initialVoters } = this.machine.hosts;
     const copy = new OwnershipMachine({ ...this.#eraStart, initialVoters });
-    const { tail } = this.#now;
+    const { tail } = this.#currentState;
     if (tail === undefined) copy.restore(this.machine.encode());
     else tail().applyTo(copy);
     return copy;
@@ -119,7 +123,7 @@ export class AppliedLog {
 
   /** Expensive: encodes the whole state. */
   stateDigest(digest: SnapshotDigest): StateDigest {
-    return { ...this.point, digest: digest(this.machine.encode()) };
+    return { ...this.lastAppliedPoint, digest: digest(this.machine.encode()) };
   }
 
   /**
@@ -140,28 +144,28 @@ export class AppliedLog {
     if (before !== null) this.#notifyAllVms(before.vms);
   }
 
-  get #now(): LogState {
+  get #currentState(): LogState {
     this.#activeState ??= this.#begin(this.#eraStart.initialVoters);
     return this.#activeState;
   }
 
   /** Hooks for the first replica or follower that applies the log. */
-  hooks(): AppliedHooks {
-    return this.#hooksOf(this.#now, () => {});
+  activeStateHooks(): AppliedHooks {
+    return this.#hooksOf(this.#currentState, () => {});
   }
 
   /**
    * Creates a second state machine for a new replica and returns its callbacks. It replaces the
    * active state machine once it has applied at least as much of the log and `mayTakeOver` agrees.
    */
-  successor(
+  createSuccessorHooks(
     initialVoters: readonly string[],
     mayTakeOver: (machine: OwnershipMachine) => boolean,
     onTakeOver: () => void,
   ): AppliedHooks {
     const next = this.#begin(initialVoters);
     return this.#hooksOf(next, () => {
-      const before = this.#now;
+      const before = this.#currentState;
       if (before === next || next.appliedIndex < before.appliedIndex) return;
       if (!mayTakeOver(next.machine)) return;
       this.#activeState = next;
@@ -180,12 +184,12 @@ export class AppliedLog {
     this.#activeState = this.#begin(eraStart.initialVoters);
     this.#hostsVersion = -1;
     this.#notifyAllVms(before.list());
-    this.hooks().onApplied(0);
+    this.activeStateHooks().onApplied(0);
   }
 
   /** Null while the log is being loaded from disk. */
   get status(): ReplicaStatus | null {
-    return this.#now.status;
+    return this.#currentState.status;
   }
 
   /**
@@ -198,7 +202,7 @@ export class AppliedLog {
   }
 
   group(): GroupView {
-    const { status, appliedIndex: seenIndex, machine } = this.#now;
+    const { status, appliedIndex: seenIndex, machine } = this.#currentState;
     const appliedIndex = Math.max(seenIndex, status?.appliedIndex ?? 0);
     return {
       voters: status?.voters ?? machine.hosts.voters(),
@@ -228,14 +232,14 @@ export class AppliedLog {
       onStatus: (status) => {
         const hasSameVoters = votersKey(logState.status) === votersKey(status);
         logState.status = status;
-        if (this.#now !== logState) return;
+        if (this.#currentState !== logState) return;
         this.#onUpdate(status);
         if (!hasSameVoters) for (const listener of this.voterListeners) listener();
       },
       onApplied: (index) => {
         logState.appliedIndex = index;
         onApplied();
-        if (this.#now !== logState) return;
+        if (this.#currentState !== logState) return;
         this.#onUpdate(logState.status);
         for (const listener of this.entryListeners) listener();
         const { version } = logState.machine.hosts;
@@ -247,7 +251,7 @@ export class AppliedLog {
   }
 
   #notifyAllVms(before: readonly VmOwnership[]): void {
-    const { machine } = this.#now;
+    const { machine } = this.#currentState;
     for (const { vm } of before) if (machine.get(vm) === null) this.#notifyVm(vm, null);
     for (const vm of machine.list()) this.#notifyVm(vm.vm, vm);
   }

@@ -33,7 +33,7 @@ type AuditorMessage =
   | PeerEvent
   | { readonly type: 'computed'; readonly state: StateDigest }
   | { readonly type: 'applied' }
-  | { readonly type: 'idleDelayElapsed'; readonly since: LogPoint };
+  | { readonly type: 'idleDelayElapsed'; readonly idleSincePoint: LogPoint };
 
 type Context = ActorContext<AuditorMessage>;
 
@@ -69,10 +69,10 @@ class Auditor {
     this.#comparison = new DigestComparison(host, log.outvotedAt);
     const tell = context.listener<AuditorMessage>((message) => message);
     const onEntries = (): void => {
-      if (!log.machine.isUpgraded) return;
+      if (!log.machine.hasReachedFormat3) return;
       // Compute the digest here, because the state may change before the actor handles a message.
-      if (log.point.index % DIGEST_EVERY_ENTRIES === 0) {
-        this.#hash((state) => tell({ type: 'computed', state }));
+      if (log.lastAppliedPoint.index % DIGEST_EVERY_ENTRIES === 0) {
+        this.#computeStateDigest((state) => tell({ type: 'computed', state }));
       }
       if (!this.#isAwaitingIdle) this.#isAwaitingIdle = tell({ type: 'applied' }) === 'accepted';
     };
@@ -85,51 +85,54 @@ class Auditor {
       case 'applied':
         return this.#awaitIdle(context);
       case 'idleDelayElapsed':
-        return this.#onIdleTimer(message.since, context);
+        return this.#onIdleTimer(message.idleSincePoint, context);
       case 'computed':
         return this.#onDigestComputed(message.state);
       case 'envelope':
         return this.#onMessage(message.peer, message.envelope.body ?? new Uint8Array());
       case 'linkUp':
         this.#linkedPeers.add(message.peer);
-        return this.#sendLatest(message.peer);
+        return this.#sendLatestDigest(message.peer);
       case 'linkDown':
         return void this.#linkedPeers.delete(message.peer);
     }
   }
 
   #awaitIdle(context: Context): void {
-    const since = this.#options.log.point;
-    context.setTimer('rest', context.nowUs() + IDLE_DELAY_US, { type: 'idleDelayElapsed', since });
+    const idleSincePoint = this.#options.log.lastAppliedPoint;
+    context.setTimer('rest', context.nowUs() + IDLE_DELAY_US, {
+      type: 'idleDelayElapsed',
+      idleSincePoint,
+    });
   }
 
-  #onIdleTimer(since: LogPoint, context: Context): void {
+  #onIdleTimer(idleSincePoint: LogPoint, context: Context): void {
     const { log } = this.#options;
-    if (compareLogPoints(log.point, since) !== 0 || this.#isHashing)
+    if (compareLogPoints(log.lastAppliedPoint, idleSincePoint) !== 0 || this.#isHashing)
       return this.#awaitIdle(context);
     this.#isAwaitingIdle = false;
     let deliverDigest = (state: StateDigest): unknown => this.#onDigestComputed(state);
-    this.#hash((state) => deliverDigest(state));
+    this.#computeStateDigest((state) => deliverDigest(state));
     // A result that comes in a later turn must be a message.
     deliverDigest = (state) => context.self.tell({ type: 'computed', state });
   }
 
-  #hash(done: (state: StateDigest) => void): void {
+  #computeStateDigest(done: (state: StateDigest) => void): void {
     if (this.#isHashing) return;
     this.#isHashing = true;
     const { log, digest } = this.#options;
-    const { point } = log;
+    const { lastAppliedPoint } = log;
     hashParts(digest, log.machine.encodeInParts(), (sum) => {
       this.#isHashing = false;
-      done({ ...point, digest: sum });
+      done({ ...lastAppliedPoint, digest: sum });
     });
   }
 
   #onDigestComputed(state: StateDigest): void {
     const { hosts } = this.#options.log.machine;
-    this.#comparison.keepOnly((host) => hosts.has(host));
+    this.#comparison.retainHosts((host) => hosts.has(host));
     this.#perform(this.#comparison.step({ type: 'computed', state, voters: this.#voters() }));
-    for (const peer of this.#linkedPeers) this.#sendLatest(peer);
+    for (const peer of this.#linkedPeers) this.#sendLatestDigest(peer);
   }
 
   #onMessage(peer: string, body: Uint8Array): void {
@@ -142,10 +145,14 @@ class Auditor {
     return this.#options.log.group().voters;
   }
 
-  #sendLatest(peer: string): void {
-    const { latest } = this.#comparison;
-    if (latest === null) return;
-    this.#options.send(peer, { from: DIGEST_PATH, to: DIGEST_PATH, body: encodeDigest(latest) });
+  #sendLatestDigest(peer: string): void {
+    const { latestOwnDigest } = this.#comparison;
+    if (latestOwnDigest === null) return;
+    this.#options.send(peer, {
+      from: DIGEST_PATH,
+      to: DIGEST_PATH,
+      body: encodeDigest(latestOwnDigest),
+    });
   }
 
   #perform(effects: readonly DigestEffect[]): void {

@@ -272,17 +272,20 @@ class GroupChangeActor {
     }
     const nowUs = context.nowUs();
     const waitedUs = nowUs - activeChange.startedAtUs;
-    if (waitedUs < CHANGE_TIMEOUT_US + COPY_TIMEOUT_US_PER_MIB * this.#copiedMib(change)) {
+    if (
+      waitedUs <
+      CHANGE_TIMEOUT_US + COPY_TIMEOUT_US_PER_MIB * this.#estimateCopiedStateMib(change)
+    ) {
       return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     }
-    this.#giveUp(change, Math.round(waitedUs / 1e6), context);
+    this.#failTimedOutChange(change, Math.round(waitedUs / 1e6), context);
   }
 
   /**
    * How much of the state the change may have copied by now. Only the leader sees a new voter's
    * progress, so the whole state counts for as long as that host is alive.
    */
-  #copiedMib(change: MembershipChange | JoinRequest): number {
+  #estimateCopiedStateMib(change: MembershipChange | JoinRequest): number {
     const { log, isConnected, healthOf } = this.#options;
     const { documents, collections } = log.machine;
     const stateMib = Math.floor((documents.sizeBytes + collections.sizeBytes) / 2 ** 20);
@@ -293,7 +296,11 @@ class GroupChangeActor {
   }
 
   /** Fails a change that timed out, and withdraws a learner that did not catch up. */
-  #giveUp(change: MembershipChange | JoinRequest, seconds: number, context: ChangesContext): void {
+  #failTimedOutChange(
+    change: MembershipChange | JoinRequest,
+    seconds: number,
+    context: ChangesContext,
+  ): void {
     if (change.type === 'join') {
       const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(null);
       if (hostsNeedingUpgrade.length > 0)

@@ -2,19 +2,19 @@
 import type { Storage } from '../../ports/storage.ts';
 import type { LogPoint } from '../../protocols/consensus/digests.ts';
 import type { Introduction } from '../../protocols/consensus/introduction.ts';
-import type { PastStart } from '../../protocols/consensus/start-verdict.ts';
+import type { PastAgentStart } from '../../protocols/consensus/start-verdict.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import { corruptRecordError, encodeJsonRecord, type OwnerRecordReader } from './record-fields.ts';
 
 export interface StoredClusterState {
   readonly introduction: Introduction;
-  readonly history: readonly PastStart[];
+  readonly history: readonly PastAgentStart[];
   readonly outvotedAt: LogPoint | null;
 }
 
 /** One past start of the agent, as stored on disk. `life` is its boot count. */
-interface StoredStart {
+interface StoredAgentStart {
   readonly life: number;
   readonly nonce: string;
 }
@@ -31,13 +31,13 @@ const START_HISTORY_MAX = 256;
 
 /**
  * Reads what the data directory has stored about itself and its cluster. A directory without an id
- * gets one from `newId`. Throws `ERR_DWCP_CORRUPT` if a record is unreadable.
+ * gets one from `newDirectoryId`. Throws `ERR_DWCP_CORRUPT` if a record is unreadable.
  */
 export function readStoredClusterState(
   records: OwnerRecordReader,
-  newId: () => string,
+  newDirectoryId: () => string,
 ): StoredClusterState {
-  const { id = newId(), history = [] } = records.fields(DIRECTORY_KEY) ?? {};
+  const { id = newDirectoryId(), history = [] } = records.fields(DIRECTORY_KEY) ?? {};
   if (typeof id !== 'string' || !isStartHistory(history)) throw corruptRecordError(DIRECTORY_KEY);
   const bytes = records.bytes(CLUSTER_KEY);
   const introduction = bytes === null ? { identity: null, starts: [] } : decodeIntroduction(bytes);
@@ -55,7 +55,10 @@ export function readStoredClusterState(
  * Adds an agent start to the history. It replaces any start with the same or a higher boot count,
  * which exists if the log rejected the previous start and its count was reused.
  */
-export function withStart(clusterState: StoredClusterState, start: PastStart): StoredClusterState {
+export function withAgentStart(
+  clusterState: StoredClusterState,
+  start: PastAgentStart,
+): StoredClusterState {
   const earlierStarts = clusterState.history.filter(({ bootCount }) => bootCount < start.bootCount);
   return { ...clusterState, history: [...earlierStarts, start].slice(-START_HISTORY_MAX) };
 }
@@ -65,7 +68,9 @@ export function storeDirectoryRecord(
   { introduction, history }: StoredClusterState,
   done: Completion<void>,
 ): void {
-  const stored = history.map(({ bootCount, nonce }): StoredStart => ({ life: bootCount, nonce }));
+  const stored = history.map(
+    ({ bootCount, nonce }): StoredAgentStart => ({ life: bootCount, nonce }),
+  );
   storage.put(
     DIRECTORY_KEY,
     encodeJsonRecord({ id: introduction.directoryId, history: stored }),
@@ -105,8 +110,8 @@ export class IntroductionStore {
   }
 }
 
-function isStartHistory(value: unknown): value is readonly StoredStart[] {
-  const isStart = (each: Partial<StoredStart> | null): boolean =>
+function isStartHistory(value: unknown): value is readonly StoredAgentStart[] {
+  const isStart = (each: Partial<StoredAgentStart> | null): boolean =>
     Number.isSafeInteger(each?.life) && typeof each?.nonce === 'string';
   return Array.isArray(value) && value.every(isStart);
 }

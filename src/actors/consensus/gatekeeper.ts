@@ -8,7 +8,7 @@ import {
   areSiblingClusters,
   type IntroducedHost,
   type Introduction,
-  isOtherDirectory,
+  isStartOnOtherDirectory,
   isSuccessorCluster,
   type KnownAgentStart,
   knownStartOf,
@@ -119,7 +119,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   }
 
   /** Whether the peer has connected without an introduction, as releases before data format 3 do. */
-  predatesFormat(peer: string): boolean {
+  predatesDataFormat3(peer: string): boolean {
     return this.#peers.get(peer)?.introduction === null;
   }
 
@@ -141,13 +141,16 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
       const mayBeSibling = refusal !== null && machine.eraVoting.era.engine === 'raft';
       if (mayBeSibling && areSiblingClusters(this.#ownIntroduction(), introduction))
         return siblingClusterError(host, peer);
-      if (machine.bootOf(peer) !== null || knownStartOf(this.#knownIntroduction, peer) !== null)
+      if (machine.lastBootOf(peer) !== null || knownStartOf(this.#knownIntroduction, peer) !== null)
         continue;
       const { initialVoters } = machine.hosts;
       const sharesInitialVoter = initialVoters.some(
         (each) => knownStartOf(introduction, each) !== null,
       );
-      const knewThisHost = isOtherDirectory(knownStartOf(introduction, host), start.directoryId);
+      const knewThisHost = isStartOnOtherDirectory(
+        knownStartOf(introduction, host),
+        start.directoryId,
+      );
       if (sharesInitialVoter && (refusal !== null || knewThisHost))
         return earlierClusterError(peer);
     }
@@ -196,7 +199,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     else {
       this.#linkedPeers.add(event.peer);
       // Tell the peer again which cluster we are in: we may have learned that since the handshake.
-      this.#introduce(event.peer);
+      this.#sendIntroduction(event.peer);
     }
     return 'accepted';
   }
@@ -216,7 +219,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   #updateFromLog({ machine }: AppliedLog): void {
     const era = machine.eraVoting.era.number;
     const starts = this.#watchedVoters.flatMap((host): KnownAgentStart[] => {
-      const [boot, number] = [machine.bootOf(host), machine.hosts.get(host)?.number];
+      const [boot, number] = [machine.lastBootOf(host), machine.hosts.get(host)?.number];
       return boot === null || number === undefined ? [] : [{ host, number, era, ...boot }];
     });
     const before = this.#knownIntroduction;
@@ -235,13 +238,13 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     // After that only identities are compared, and ours never changes.
     if (this.#knownIntroduction !== before && before.identity === null) {
       for (const [peer, { introduction }] of [...this.#peers]) this.#checkPeer(peer, introduction);
-      for (const peer of this.#linkedPeers) this.#introduce(peer);
+      for (const peer of this.#linkedPeers) this.#sendIntroduction(peer);
     }
     if (era !== this.#era) this.#checkOwnStart();
     this.#era = era;
   }
 
-  #introduce(peer: string): void {
+  #sendIntroduction(peer: string): void {
     if (!this.isUpgraded(peer)) return;
     const path = INTRODUCTION_PATH;
     this.#options.send(peer, { from: path, to: path, body: this.introduction(peer) });
@@ -261,7 +264,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     if (areSiblingClusters(own, introduction)) return siblingClusterError(own.host, peer);
     if (isSuccessorCluster(introduction, own))
       return introduction.exclusion ? hostExcludedError(own.host) : null;
-    const lastDirectoryId = directoryIdOf(this.#log?.machine.bootOf(peer)?.nonce ?? '');
+    const lastDirectoryId = directoryIdOf(this.#log?.machine.lastBootOf(peer)?.nonce ?? '');
     const isMember = lastDirectoryId === introduction.directoryId;
     if (isMember && !this.#isSurvivingMember(peer)) return hostExcludedError(peer);
     // A survivor keeps its link, over which it fetches the recovered state.

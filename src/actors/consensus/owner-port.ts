@@ -93,10 +93,10 @@ export class OwnerPort implements Ownership {
   }
 
   group(): GroupView {
-    return { ...this.#log.group(), cluster: this.#cluster() };
+    return { ...this.#log.group(), cluster: this.#clusterView() };
   }
 
-  #cluster(): ClusterView {
+  #clusterView(): ClusterView {
     const { machine, disagreeingHosts, outvotedAt } = this.#log;
     const identity = this.#dependencies.gate?.identity ?? machine.upgrade.identity;
     const problem = this.#divergenceError() ?? this.#dependencies.gate?.refusalToStart() ?? null;

@@ -18,7 +18,7 @@ import {
   readStoredClusterState,
   type StoredClusterState,
   storeDirectoryRecord,
-  withStart,
+  withAgentStart,
 } from './cluster-records.ts';
 import { decodeIntroduction } from './cluster-wire.ts';
 import { corruptRecordError, encodeJsonRecord, OwnerRecordReader } from './record-fields.ts';
@@ -127,7 +127,7 @@ export function beginBoot(
       toHex(random.bytes(NONCE_BYTES)),
     );
     const nextBoot = { bootCount: bootCount + 1, nonce };
-    const cluster = withStart(membership.cluster, nextBoot);
+    const cluster = withAgentStart(membership.cluster, nextBoot);
     storeDirectoryRecord(storage, cluster, (recorded) => {
       if (!recorded.ok) return done(recorded);
       storeBoot(storage, nextBoot, (stored) => {

@@ -36,7 +36,7 @@ export interface OwnerOptions {
    * Whether the log entry that switches the cluster to the current data format is about to be
    * committed. Proposals then wait for it, so that even a new cluster's first VMs use that format.
    */
-  readonly expectsUpgrade: () => boolean;
+  readonly expectsFormatUpgrade: () => boolean;
   /**
    * Called if the log rejects this agent's start because the host was removed from the cluster. The
    * host cannot simply halt, because its vote may still be needed.
@@ -150,7 +150,7 @@ class OwnerActor {
         if (this.#phase === 'beginning') return this.#rollBackBoot(message.error, context);
         return this.#end(message.error, context);
       case 'upgradeDue':
-        return this.#upgrade(message.done, context);
+        return this.#proposeFormatUpgrade(message.done, context);
       case 'upgradeOver':
         return this.#phase === 'awaitingUpgrade' ? this.#open(context) : undefined;
       case 'mayJoin':
@@ -219,7 +219,7 @@ class OwnerActor {
     if (!outcome.ok && outcome.error.code === 'ERR_DWCP_OUTCOME_UNKNOWN') {
       return this.#send(proposal, context);
     }
-    const answer = outcome.ok ? answerOf(outcome.value) : outcome;
+    const answer = outcome.ok ? decodeAnswerOutcome(outcome.value) : outcome;
     const refusal = answer.ok && !answer.value.ok ? answer.value.code : null;
     if (refusal === 'eraOver')
       return this.#retry(proposal, ERA_OVER_RETRY_US, failed(betweenErasError()), context);
@@ -268,17 +268,17 @@ class OwnerActor {
     if (this.#phase === 'over') return;
     this.#phase = 'awaitingUpgrade';
     this.#options.onStartRecorded();
-    if (!this.#options.expectsUpgrade()) return this.#open(context);
+    if (!this.#options.expectsFormatUpgrade()) return this.#open(context);
     context.setTimer('upgrade', context.nowUs() + UPGRADE_WAIT_MAX_US, { type: 'upgradeOver' });
   }
 
   #open(context: Context): void {
     this.#phase = 'begun';
     context.cancelTimer('upgrade');
-    for (const proposal of this.#takeWaiting(context)) this.#send(proposal, context);
+    for (const proposal of this.#takeQueuedProposals(context)) this.#send(proposal, context);
   }
 
-  #upgrade(done: () => void, context: Context): void {
+  #proposeFormatUpgrade(done: () => void, context: Context): void {
     const { host, boot } = this.#options;
     const command = { type: 'upgrade', host, identity: clusterIdFromNonce(boot.nonce) } as const;
     this.#lastProposalId += 1;
@@ -312,10 +312,11 @@ class OwnerActor {
   #fail(error: DwcpError, context: Context): void {
     this.#phase = 'over';
     this.#fatalError = error;
-    for (const { done } of this.#takeWaiting(context)) context.effect(() => done(failed(error)));
+    for (const { done } of this.#takeQueuedProposals(context))
+      context.effect(() => done(failed(error)));
   }
 
-  #takeWaiting(context: Context): readonly Proposal[] {
+  #takeQueuedProposals(context: Context): readonly Proposal[] {
     const waiting = [...this.#queuedProposals.values()];
     for (const { id } of waiting) context.cancelTimer(`patience-${id}`);
     this.#queuedProposals.clear();
@@ -335,7 +336,7 @@ class OwnerActor {
   }
 }
 
-function answerOf(bytes: Uint8Array): Outcome<OwnershipAnswer> {
+function decodeAnswerOutcome(bytes: Uint8Array): Outcome<OwnershipAnswer> {
   const answer = decodeAnswer(bytes);
   assert(answer !== null, 'the state machine returns a decodable result');
   return succeeded(answer);

@@ -150,7 +150,7 @@ export class Shelf<T> {
    */
   put(name: string, value: T | null, done: Completion<void>, purpose?: QuotaPurpose): void {
     const commandFields = this.#commandFieldsFor(name);
-    const text = value === null ? null : this.#textOf(commandFields.key, value);
+    const text = value === null ? null : this.#jsonToPropose(commandFields.key, value);
     const sizeBytes =
       text === null ? 0 : LoggedDocument.of(commandFields.key, 0, text, []).sizeBytes;
     const addedBytes = sizeBytes - (this.document(name)?.sizeBytes ?? 0);
@@ -169,7 +169,7 @@ export class Shelf<T> {
     done: Completion<void>,
   ): void {
     const { documents, upgrade, eraVoting } = this.#dependencies.applied.machine;
-    if (addedBytes <= 0 || !upgrade.isLatest) return this.#propose(command, done);
+    if (addedBytes <= 0 || !upgrade.hasReachedFormat4) return this.#propose(command, done);
     const limitBytes = quotaBytes(
       purpose ?? this.#kind.purpose ?? 'operator',
       eraVoting.era.engine,
@@ -188,7 +188,7 @@ export class Shelf<T> {
     return { host: this.#dependencies.self, key: this.#kind.prefix + name, revision };
   }
 
-  #textOf(key: string, value: T): string {
+  #jsonToPropose(key: string, value: T): string {
     const { self, applied } = this.#dependencies;
     const matchingDraft = applied.machine.documents.draftsOf(key).find(({ host, text }) => {
       const draft = host === self ? null : this.#parse(text ?? '');
@@ -207,21 +207,21 @@ export class Shelf<T> {
     this.#dependencies.ownership.propose(command, PROPOSAL_TIMEOUT_MS, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const answer = outcome.value;
-      done(answer.ok ? succeeded(undefined) : failed(this.#explain(answer.code, command)));
+      done(answer.ok ? succeeded(undefined) : failed(this.#errorForRefusal(answer.code, command)));
     });
   }
 
-  #explain(code: OwnershipRefusal, command: DocumentCommand): DwcpError {
+  #errorForRefusal(code: OwnershipRefusal, command: DocumentCommand): DwcpError {
     const { self, applied } = this.#dependencies;
     if (code === 'unknownVm') {
-      const hosts = applied.machine.hostsNotUpgraded().join(', ');
+      const hosts = applied.machine.hostsPossiblyOnFirstRelease().join(', ');
       const what = `dwcp must be upgraded on more hosts: VM definitions, rules and roll-outs cannot be stored until this release has run on ${hosts}`;
       const hint =
         'Upgrade and start the agents there, or remove a dead host with: dwcp group remove';
       return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
     }
     if (code === 'notVouched' && command.type === 'put') {
-      const missingVoterCount = Math.max(1, applied.machine.documents.votersMissing(command));
+      const missingVoterCount = Math.max(1, applied.machine.documents.countMissingVoters(command));
       const what = `the change requested on ${self} is recorded, but not in effect yet: under consensus "pbft" (Byzantine fault tolerance), other voters must confirm it`;
       const hint = `Run the same command on ${missingVoterCount} more of the voters (the hosts that vote on cluster changes).`;
       return new DwcpError('ERR_DWCP_CONSENT', what, { hint });
@@ -239,7 +239,7 @@ export class Shelf<T> {
     if (code !== 'full') return changeRejectedError(code);
     const { upgrade } = applied.machine;
     return quotaExceededError(
-      upgrade.isLatest ? TOTAL_DOCUMENT_BYTES_MAX : FORMAT_3_QUOTA_CHARS,
+      upgrade.hasReachedFormat4 ? TOTAL_DOCUMENT_BYTES_MAX : FORMAT_3_QUOTA_CHARS,
       upgrade.hostsBlockingUpgrade(),
     );
   }
@@ -249,7 +249,7 @@ function quotaExceededError(limitBytes: number, olderHosts: readonly string[]): 
   const what = `the cluster has reached its limit of VM definitions and rules, ${limitBytes / 2 ** 20} MiB`;
   const removalHint =
     'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".';
-  const upgrade = `Or upgrade dwcp on ${olderHosts.join(', ')}: the limit rises once every host has this release.`;
-  const hint = olderHosts.length === 0 ? removalHint : `${removalHint} ${upgrade}`;
+  const upgradeHint = `Or upgrade dwcp on ${olderHosts.join(', ')}: the limit rises once every host has this release.`;
+  const hint = olderHosts.length === 0 ? removalHint : `${removalHint} ${upgradeHint}`;
   return new DwcpError('ERR_DWCP_LIMIT', what, { hint, isRetryable: false });
 }

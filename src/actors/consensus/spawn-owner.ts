@@ -79,14 +79,14 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   };
   // Whether the applied state describes this host rather than an earlier one of the same name. A
   // host that was removed and rejoined replays its own earlier removal, and must ignore it.
-  const isAboutThisHost = (): boolean =>
+  const logRefersToThisHost = (): boolean =>
     isJoined &&
     (joinedAt === null || !isBefore(appliedPosition(), joinedAt)) &&
     options.listsNamesakeHost?.(log.machine) !== true;
   const departureFacts: DepartureOptions['facts'] = () => {
     const { machine, status } = log;
     const isDismissed =
-      machine.hosts.wasDismissed(host) && log.outvotedAt === null && isAboutThisHost();
+      machine.hosts.wasDismissed(host) && log.outvotedAt === null && logRefersToThisHost();
     return { isDismissed, vote: status === null ? 'needed' : (status.vote ?? 'none') };
   };
   const checkForDeparture = (): void => {
@@ -96,8 +96,8 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const log: AppliedLog = new AppliedLog(eraStart, (status) => {
     if (status?.phase === 'halted') return onHalt(logWriteError(dataDir, status.problem));
     const { machine } = log;
-    if (isHalted || !isAboutThisHost()) return;
-    const recordedBoot = machine.bootOf(host);
+    if (isHalted || !logRefersToThisHost()) return;
+    const recordedBoot = machine.lastBootOf(host);
     // If the replicated log has counted more starts of this host than we have, another agent is
     // running on a copy of our data directory, so this agent must stop. If the stop message is
     // dropped by a full mailbox, it is sent again after the next log entry.
@@ -114,7 +114,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   departureRef = spawner.spawn(
     departureActor({ host, log, storage, facts: departureFacts, onHalt }),
   );
-  const replica = options.spawnReplica(log.hooks(), log);
+  const replica = options.spawnReplica(log.activeStateHooks(), log);
   const onStartRecorded = (): void => {
     log.hasCaughtUp = true;
     upgradeWatch.check();
@@ -144,7 +144,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
       ...dependencies,
       isRejoining: options.isRejoining === true,
       storeJoined: recordJoin,
-      expectsUpgrade: () => upgradeWatch.isExpected,
+      expectsFormatUpgrade: () => upgradeWatch.isUpgradeImminent,
     }),
   );
   owner = actor;

@@ -33,18 +33,18 @@ export class UpgradeWatch {
    * Whether the format upgrade is imminent: every host that it still waits for is known to run this
    * release, and has only to record that in the log.
    */
-  get isExpected(): boolean {
+  get isUpgradeImminent(): boolean {
     const { log, gate } = this.#dependencies;
-    if (log.machine.isUpgraded || gate === undefined) return false;
+    if (log.machine.hasReachedFormat3 || gate === undefined) return false;
     return log.machine.upgrade.hostsBlockingUpgrade().every((host) => gate.isUpgraded(host));
   }
 
   /** Call after every entry, and after every change of the replica's status. */
   check(): void {
     const { log, storage, tellOwner } = this.#dependencies;
-    const { isUpgraded, upgrade } = log.machine;
+    const { hasReachedFormat3, upgrade } = log.machine;
     const { format } = upgrade;
-    if (isUpgraded && this.#markedFormat < format) {
+    if (hasReachedFormat3 && this.#markedFormat < format) {
       this.#markedFormat = format;
       tellOwner({ type: 'upgradeOver' });
       lockOutOlderReleases(storage, format, (outcome) => {
@@ -52,7 +52,7 @@ export class UpgradeWatch {
         if (!outcome.ok) this.#markedFormat = 0;
       });
     }
-    if (upgrade.isLatest || this.#isUpgradeProposed || !this.#isDue()) return;
+    if (upgrade.hasReachedFormat4 || this.#isUpgradeProposed || !this.#canProposeUpgrade()) return;
     // If the log rejects the entry as premature, a later entry triggers another proposal.
     const done = (): void => {
       this.#isUpgradeProposed = false;
@@ -60,7 +60,7 @@ export class UpgradeWatch {
     this.#isUpgradeProposed = tellOwner({ type: 'upgradeDue', done }) === 'accepted';
   }
 
-  #isDue(): boolean {
+  #canProposeUpgrade(): boolean {
     const { host, log } = this.#dependencies;
     const { hosts, eraVoting, upgrade } = log.machine;
     if (!log.hasCaughtUp || eraVoting.passedProposal !== null) return false;

@@ -8,7 +8,7 @@ import { DwcpError } from '../../util/errors.ts';
  * Returns the sorted initial voters, by default this host and all its peers. A host that is not in
  * the list joins the cluster as a non-voter. Throws `ERR_DWCP_CONFIG`.
  */
-export function votersOf({
+export function configuredInitialVoters({
   id,
   peers,
   group,

@@ -8,8 +8,8 @@ import {
 import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../hypervisors/vmm/command-line.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
@@ -26,14 +26,14 @@ const TEMPORARY_OVERLAY_PATTERN = /(?:^|,)snapshot=(?:on|true|yes)\b/;
 const disksBySpec = new WeakMap<StoredSpec, readonly WritableDisk[]>();
 
 /** Empty for a damaged definition, which cannot start. */
-export function writtenDisksOfSpec(spec: StoredSpec): readonly WritableDisk[] {
-  const read = attempt(() => disksBySpec.get(spec) ?? readDisks(spec));
+export function writableDisksOfSpec(spec: StoredSpec): readonly WritableDisk[] {
+  const read = attempt(() => disksBySpec.get(spec) ?? parseWritableDisks(spec));
   const disks = read.ok ? read.value : [];
   disksBySpec.set(spec, disks);
   return disks;
 }
 
-function readDisks(spec: StoredSpec): readonly WritableDisk[] {
+function parseWritableDisks(spec: StoredSpec): readonly WritableDisk[] {
   if (spec.kind === 'libvirt') return domainContentsOf(spec)?.disks ?? [];
   if (spec.kind === 'memory' || spec.args.some((arg) => /^--?snapshot$/.test(arg))) return [];
   const shareableFiles = shareableImagesOf(spec.args).map(imageFile);
@@ -63,7 +63,7 @@ function diskOptionsAffectedBy(
   options: readonly CommandOption[],
 ): readonly CommandOption[] {
   if ((driveSettings(option) ?? nodeSettings(option)) !== null) return [option];
-  const drive = Settings.read(option.value ?? '', 'driver').get('drive');
+  const drive = OptionSettings.read(option.value ?? '', 'driver').get('drive');
   // Such as `-global`, which names no disk.
   if (drive === null) return options;
   const names = new Set([drive, ...reachableNodes(drive, configuredNodes(options))]);

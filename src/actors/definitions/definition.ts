@@ -9,8 +9,8 @@ import { checkPeerArguments } from '../../hypervisors/qemu/launch-arguments.ts';
 import { parseDefinedTaps } from '../../hypervisors/qemu/network/defined-taps.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
 } from '../../hypervisors/vmm/command-line.ts';
 import { fileFingerprintSchema } from '../../hypervisors/vmm/disks/contents/content.ts';
 import { ramParts } from '../../hypervisors/vmm/ram-arguments.ts';
@@ -123,7 +123,7 @@ export function acceptSpec(submittedSpec: unknown): VmSpec {
   if (spec.kind === 'memory') return spec;
   for (const arg of withoutConfinement(spec.args)) checkArgumentPortable(arg);
   parseDefinedTaps(spec.args);
-  for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
+  for (const file of readCommandLine(spec.args).flatMap(writableFilesOf)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {
       const hint = 'Name every disk by its full path.';
       throw new DwcpError(
@@ -149,27 +149,27 @@ export function acceptSpec(submittedSpec: unknown): VmSpec {
 export function writableImagesOf(args: readonly string[]): readonly string[] {
   const options = readCommandLine(args);
   const backingFiles = findBackingFiles(options);
-  return options.flatMap(writtenFiles).filter((file) => !backingFiles.includes(file));
+  return options.flatMap(writableFilesOf).filter((file) => !backingFiles.includes(file));
 }
 
 const factsBySpec = new WeakMap<StoredSpec, VmFacts>();
 
 /** Throws a `DwcpError` for a damaged definition. */
-export function factsOf(vm: string, spec: StoredSpec): VmFacts {
+export function vmFactsOfSpec(vm: string, spec: StoredSpec): VmFacts {
   const cachedFacts = factsBySpec.get(spec);
-  const facts = cachedFacts?.name === vm ? cachedFacts : readFacts(vm, spec);
+  const facts = cachedFacts?.name === vm ? cachedFacts : parseVmFacts(vm, spec);
   factsBySpec.set(spec, facts);
   return facts;
 }
 
-function readFacts(vm: string, spec: StoredSpec): VmFacts {
+function parseVmFacts(vm: string, spec: StoredSpec): VmFacts {
   if (spec.kind === 'libvirt') return vmFactsFromXml(vm, spec.xml);
   if (spec.kind === 'memory') return { ...EMPTY_VM, name: vm, memoryBytes: spec.memoryBytes };
   const options = readCommandLine(spec.args);
   const lastSettingOf = (names: readonly string[], key: string): string | undefined =>
     options
       .filter((option) => names.includes(option.name))
-      .flatMap(({ value }) => Settings.read(value ?? '', key).get(key) ?? [])
+      .flatMap(({ value }) => OptionSettings.read(value ?? '', key).get(key) ?? [])
       .at(-1);
   const machine = lastSettingOf(['machine', 'M'], 'type');
   return {
@@ -218,11 +218,11 @@ function checkArgumentPortable(arg: string): void {
 /** Matches a `filename` key at any depth, both in JSON and in QEMU's key=value notation. */
 const FILENAME_PATTERN = /"filename"\s*:\s*"([^"]+)"|(?:^|[,.])filename=((?:[^,]|,,)+)/g;
 
-function writtenFiles(option: CommandOption): readonly string[] {
+function writableFilesOf(option: CommandOption): readonly string[] {
   const value = option.value ?? '';
   const drive = driveSettings(option);
   if (drive === null && option.name !== 'blockdev') return [];
-  const settings = drive ?? Settings.read(value, 'driver');
+  const settings = drive ?? OptionSettings.read(value, 'driver');
   const isReadOnly =
     settings.get('media') === 'cdrom' ||
     ['readonly', 'read-only'].some((key) => settings.isOn(key));

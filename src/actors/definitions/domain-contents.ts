@@ -4,7 +4,7 @@
  */
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
-import { filesWrittenBy, writableDisksOf } from '../../protocols/libvirt/definition.ts';
+import { writableDisksOf, writableFilesOfDomain } from '../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { attempt } from '../../util/steps.ts';
 
@@ -25,5 +25,5 @@ function parseDomainContents({ xml, uuid, sharedDisks }: DomainSpec): DomainCont
   const root = attempt(() => parseXml(xml));
   if (!root.ok) return null;
   const disks = attempt(() => writableDisksOf(root.value, sharedDisks));
-  return { files: filesWrittenBy(root.value, uuid), disks: disks.ok ? disks.value : [] };
+  return { files: writableFilesOfDomain(root.value, uuid), disks: disks.ok ? disks.value : [] };
 }

@@ -35,24 +35,24 @@ export class ActorRestartTracker {
    * Call it when the embedder registers something under a name. Ask the result when that name is
    * registered again. It may guess, because the alternative is to refuse the call.
    */
-  markNamed(): IsSuperseded {
+  trackNamedRegistration(): IsSuperseded {
     return createSupersededCheck(() =>
       this.#runningCaller ? [this.#runningCaller] : [...this.#backgroundCallers.values()],
     );
   }
 
   /** The same for something of which there may be many. A wrong guess would end another's work. */
-  markUnnamed(): IsSuperseded {
+  trackUnnamedRegistration(): IsSuperseded {
     return createSupersededCheck(() => (this.#runningCaller ? [this.#runningCaller] : []));
   }
 
   /** The result gives the actor's latest outage, once the instance on the stack has crashed. */
-  markCrash(): () => Readonly<ActorOutage> | undefined {
+  trackCallerOutage(): () => Readonly<ActorOutage> | undefined {
     const registrant = this.#runningCaller;
     return () => (registrant?.hasEnded ? this.#outages.get(registrant.actor) : undefined);
   }
 
-  crashed({ actor }: Caller, cause: string): void {
+  recordCrash({ actor }: Caller, cause: string): void {
     const outage = this.#outages.get(actor);
     if (outage?.isOver === false) outage.cause = cause;
     else this.#outages.set(actor, { actor, cause, isOver: false });

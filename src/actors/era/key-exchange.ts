@@ -95,7 +95,7 @@ class KeyExchange {
     for (const peer of this.#requestingPeers)
       this.#send(peer, dwcp.PbftCard.encode(this.#keyring.ownVoterKey).finish());
     this.#requestingPeers.clear();
-    this.#collect(this.#keyring, context);
+    this.#collectVoterKeys(this.#keyring, context);
   }
 
   #open(context: Context): void {
@@ -113,7 +113,7 @@ class KeyExchange {
       this.#activeRequest.receivedKeys.set(peer, voterKey);
   }
 
-  #collect({ ownVoterKey, initialVoters }: Keyring, context: Context): void {
+  #collectVoterKeys({ ownVoterKey, initialVoters }: Keyring, context: Context): void {
     const request = this.#activeRequest;
     if (request === null) return;
     const { era } = this.#options.log.machine.eraVoting;

@@ -72,10 +72,13 @@ export function openGroup(
       // A host that joined under the name of a removed initial voter must not take over that
       // voter's replica number.
       const isNamesake = eraConfiguration.era === 1 && !boot.value.isInitialVoter;
-      const namesake = isNamesake
+      const namesakeReplicaNumber = isNamesake
         ? initialVoterNumbers(eraConfiguration.initialVoters).get(dependencies.host)
         : undefined;
-      const eraRecord = { ...record.value, namesake: namesake ?? record.value.namesake };
+      const eraRecord = {
+        ...record.value,
+        namesake: namesakeReplicaNumber ?? record.value.namesake,
+      };
       openEra(
         dependencies,
         eraRecord,

@@ -69,7 +69,7 @@ export function hostsNeedingKeys(
       );
 }
 
-export function isInForce(
+export function hasProposalTakenEffect(
   { engine, adds, removes }: ProposalDraft,
   { eraVoting, hosts }: OwnershipMachine,
 ): boolean {

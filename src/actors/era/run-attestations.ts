@@ -36,22 +36,22 @@ export class SignedRunAttestations implements RunAttestations {
     // Load the signing keys as soon as a log entry is applied under PBFT. Every migration writes
     // log entries before it needs a signature, so loading starts in time.
     options.log.entryListeners.push(() => {
-      if (this.#signer !== null || !this.#isVerifying) return;
-      options.pbft.openKeys(this.#group, (keys) => {
+      if (this.#signer !== null || !this.#isUnderPbft) return;
+      options.pbft.openKeys(this.#consensusGroupName, (keys) => {
         if (keys.ok) this.#signer = keys.value.keyring;
       });
     });
   }
 
   sign(migrationId: string): Uint8Array | null {
-    const claim = this.#isVerifying ? this.#claimOf(migrationId) : null;
+    const claim = this.#isUnderPbft ? this.#runStatementOf(migrationId) : null;
     const signed = claim && this.#signer?.sign(new TextEncoder().encode(claim.text));
     return signed ? dwcp.EraSignature.encode(signatureToWire(signed)).finish() : null;
   }
 
   accept(migrationId: string, attestation: Uint8Array | null): boolean {
-    if (!this.#isVerifying) return true;
-    const claim = this.#claimOf(migrationId);
+    if (!this.#isUnderPbft) return true;
+    const claim = this.#runStatementOf(migrationId);
     const signed = attestation && decodeAttestation(attestation);
     if (claim === null || signed?.voterKey.nodeId !== claim.host) return false;
     if (!this.#signer?.isValidSignature(new TextEncoder().encode(claim.text), signed)) return false;
@@ -63,11 +63,11 @@ export class SignedRunAttestations implements RunAttestations {
     return true;
   }
 
-  get #isVerifying(): boolean {
+  get #isUnderPbft(): boolean {
     return this.#options.log.machine.eraVoting.era.engine === 'pbft';
   }
 
-  get #group(): string {
+  get #consensusGroupName(): string {
     return consensusGroupNameOf(
       this.#options.log.machine.hosts.initialVoters,
       this.#options.digest,
@@ -79,7 +79,7 @@ export class SignedRunAttestations implements RunAttestations {
    * is the same before and after the migration's commit is applied, because the signature may reach
    * the source before the source has applied the commit.
    */
-  #claimOf(migrationId: string): { readonly host: string; readonly text: string } | null {
+  #runStatementOf(migrationId: string): { readonly host: string; readonly text: string } | null {
     for (const { vm, owner, epoch, by, migration } of this.#options.log.machine.list()) {
       const isMigrationPending = migration?.migrationId === migrationId;
       if (!isMigrationPending && (by.type !== 'migrated' || by.migrationId !== migrationId))
@@ -89,7 +89,7 @@ export class SignedRunAttestations implements RunAttestations {
         host,
         text: JSON.stringify([
           SIGNATURE_DOMAIN,
-          this.#group,
+          this.#consensusGroupName,
           vm,
           isMigrationPending ? epoch + 1 : epoch,
           migrationId,

@@ -40,7 +40,7 @@ export interface SpawnedGroup {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly steward: ActorRef<StewardMessage>;
-  readonly guard: LinkGuard & Pick<Gatekeeper, 'predatesFormat'>;
+  readonly guard: LinkGuard & Pick<Gatekeeper, 'predatesDataFormat3'>;
   readonly replica: ActorRef<ReplicaCommand>;
   readonly owner: ActorRef<OwnerMessage>;
   /** Stores `machine` as the first state of the next era, and then has the agent restart. */
@@ -95,7 +95,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     isJoined: boot.isJoined,
     isRejoining: boot.isRejoining,
     joinedAt: boot.joinedAt,
-    listsNamesakeHost: (machine) => engineSwitch.isOfNamesake(machine),
+    listsNamesakeHost: (machine) => engineSwitch.listsNamesakeHost(machine),
     spawnReplica: (_, log) => engineSwitch.start(log),
   });
   const { log } = owner;
@@ -108,7 +108,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     log,
     new SignedRunAttestations({ ...options, log }),
   );
-  const successor = actors.spawn(successorActor({ ...options, log, engines: engineSwitch }));
+  const successor = actors.spawn(successorActor({ ...options, log, engineSwitch: engineSwitch }));
   const keyExchange = actors.spawn(keyExchangeActor({ ...options, log }));
   const steward = actors.spawn(
     stewardActor({

@@ -32,8 +32,8 @@ import {
   consentMissingError,
   describeProposal,
   type EraChange,
+  hasProposalTakenEffect,
   hostsNeedingKeys,
-  isInForce,
   type ProposalDraft,
   proposalDraftOf,
   refusalOfProposal,
@@ -116,10 +116,10 @@ class Steward {
   receive(message: StewardMessage, context: Context): void {
     switch (message.type) {
       case 'change':
-        return this.#change(message.change, message.done, context);
+        return this.#onChangeRequest(message.change, message.done, context);
       case 'collected':
         return message.outcome.ok
-          ? this.#consent(message.outcome.value, context)
+          ? this.#proposeConsent(message.outcome.value, context)
           : this.#end(message.outcome);
       case 'answered':
         return message.outcome.ok ? this.#poll(context) : this.#end(message.outcome);
@@ -128,18 +128,18 @@ class Steward {
       case 'pollOwnEnd':
         return this.#pollOwnRemoval(context);
       case 'suspected':
-        this.#reputation.suspect(message.host, message.reason, context.nowUs());
-        return this.#review(context);
+        this.#reputation.recordSuspicion(message.host, message.reason, context.nowUs());
+        return this.#reviewHostTrust(context);
       case 'convicted':
         for (const { accused, offence } of message.convictions)
-          this.#reputation.convict(accused, offence);
-        return this.#review(context);
+          this.#reputation.recordProvenOffence(accused, offence);
+        return this.#reviewHostTrust(context);
       case 'review':
-        return this.#review(context);
+        return this.#reviewHostTrust(context);
     }
   }
 
-  #change(change: GroupChange, done: Completion<void>, context: Context): void {
+  #onChangeRequest(change: GroupChange, done: Completion<void>, context: Context): void {
     const { host, log } = this.#options;
     const { era } = log.machine.eraVoting;
     if (change.type !== 'vouch' && change.type !== 'withdraw')
@@ -160,7 +160,7 @@ class Steward {
     const draft = proposalDraftOf(change);
     if (
       change.type === 'consensus' &&
-      isInForce(draft, machine) &&
+      hasProposalTakenEffect(draft, machine) &&
       machine.eraVoting.passedProposal === null
     )
       return done(succeeded(undefined));
@@ -206,7 +206,7 @@ class Steward {
     );
   }
 
-  #consent(voterKeys: readonly VoterKey[], context: Context): void {
+  #proposeConsent(voterKeys: readonly VoterKey[], context: Context): void {
     if (this.#activeChange === null) return;
     const { draft, era, why } = this.#activeChange;
     const { host, pbft } = this.#options;
@@ -251,7 +251,7 @@ class Steward {
     if (consentError !== null) return this.#end(failed(consentError));
     if (log.machine.eraVoting.era.number > era && log.group().leader !== null) {
       return this.#end(
-        isInForce(draft, log.machine)
+        hasProposalTakenEffect(draft, log.machine)
           ? succeeded(undefined)
           : failed(changeRejectedError('eraOver')),
       );
@@ -269,7 +269,7 @@ class Steward {
    * Updates how far each other host is trusted, and switches the cluster from Raft to PBFT if there
    * is reason for distrust. Only an operator can switch back to Raft.
    */
-  #review(context: Context): void {
+  #reviewHostTrust(context: Context): void {
     const { host, trust, log, ownership, report } = this.#options;
     const { hosts, eraVoting } = log.machine;
     const reputations = this.#reputation.list(context.nowUs());

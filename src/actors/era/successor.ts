@@ -5,9 +5,9 @@
 
 import { dwcp } from '#wire';
 import {
+  EraSuccession,
+  type EraSuccessionInput,
   type InheritedState,
-  Succession,
-  type SuccessionInput,
 } from '../../protocols/consensus/succession.ts';
 import { applyMembershipChange } from '../../protocols/ownership/era-voting.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
@@ -30,7 +30,7 @@ export interface SuccessorOptions
     Pick<EngineWiring, 'send' | 'report' | 'onHalt'> {
   readonly boot: OpenedGroup['boot'];
   readonly log: AppliedLog;
-  readonly engines: EngineSwitch;
+  readonly engineSwitch: EngineSwitch;
 }
 
 /** Begins the next era from `machine`, without a quorum. Completes once that is durable. */
@@ -74,11 +74,11 @@ class EraTransitionActor {
    * cluster first changes its consensus engine or PBFT voters, so the keys are loaded only if
    * needed.
    */
-  #activeSuccession: { readonly core: Succession; readonly signer: Keyring } | null = null;
+  #activeSuccession: { readonly core: EraSuccession; readonly signer: Keyring } | null = null;
   #hasRequestedKeys = false;
   #forceRequest: ForceEraRequest | null = null;
   /** Buffers each peer's latest message while the keys are loading. */
-  readonly #bufferedInputs = new Map<string, SuccessionInput>();
+  readonly #bufferedInputs = new Map<string, EraSuccessionInput>();
 
   constructor(options: SuccessorOptions, context: Context) {
     this.#options = options;
@@ -93,14 +93,14 @@ class EraTransitionActor {
     };
     options.log.entryListeners.push(checkForNewEra);
     context.effect(checkForNewEra);
-    if (options.engines.era.eraConfiguration.era > 1) this.#wake(context);
+    if (options.engineSwitch.era.eraConfiguration.era > 1) this.#openKeysOnce(context);
   }
 
   receive(message: SuccessorMessage, context: Context): void {
     switch (message.type) {
       case 'ended':
-        this.#wake(context);
-        return this.#handOver(context);
+        this.#openKeysOnce(context);
+        return this.#handOverIfEraEnded(context);
       case 'envelope':
         return this.#onMessage(message.peer, message.envelope, context);
       case 'keys':
@@ -111,8 +111,8 @@ class EraTransitionActor {
         return this.#onEraEntered(message.outcome.value, context);
       case 'force':
         this.#forceRequest = message;
-        this.#wake(context);
-        return this.#force(context);
+        this.#openKeysOnce(context);
+        return this.#beginForcedHandOver(context);
       case 'keptForced':
         this.#forceRequest?.done(message.outcome);
         if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
@@ -132,10 +132,10 @@ class EraTransitionActor {
     const input = { type: 'message', peer, message } as const;
     if (this.#activeSuccession !== null) return this.#step(input, context);
     this.#bufferedInputs.set(peer, input);
-    this.#wake(context);
+    this.#openKeysOnce(context);
   }
 
-  #wake(context: Context): void {
+  #openKeysOnce(context: Context): void {
     if (this.#hasRequestedKeys) return;
     this.#hasRequestedKeys = true;
     const { pbft, log, digest } = this.#options;
@@ -144,20 +144,26 @@ class EraTransitionActor {
   }
 
   #run(signer: Keyring, context: Context): void {
-    const { host: self, engines, digest } = this.#options;
-    const { eraConfiguration, record: inherited } = engines.era;
+    const { host: self, engineSwitch, digest } = this.#options;
+    const { eraConfiguration, record: inherited } = engineSwitch.era;
     this.#activeSuccession = {
       signer,
-      core: new Succession({ self, eraConfiguration, inheritedState: inherited, signer, digest }),
+      core: new EraSuccession({
+        self,
+        eraConfiguration,
+        inheritedState: inherited,
+        signer,
+        digest,
+      }),
     };
-    for (const peer of engines.linkedPeers) this.#step({ type: 'linkUp', peer }, context);
+    for (const peer of engineSwitch.linkedPeers) this.#step({ type: 'linkUp', peer }, context);
     for (const input of this.#bufferedInputs.values()) this.#step(input, context);
     this.#bufferedInputs.clear();
-    this.#handOver(context);
-    this.#force(context);
+    this.#handOverIfEraEnded(context);
+    this.#beginForcedHandOver(context);
   }
 
-  #force(context: Context): void {
+  #beginForcedHandOver(context: Context): void {
     if (this.#forceRequest === null) return;
     const { host, digest } = this.#options;
     const { machine } = this.#forceRequest;
@@ -175,7 +181,7 @@ class EraTransitionActor {
     this.#step({ type: 'forced', handOver, state }, context);
   }
 
-  #handOver(context: Context): void {
+  #handOverIfEraEnded(context: Context): void {
     const { log, digest } = this.#options;
     const { eraVoting, hosts } = log.machine;
     if (eraVoting.passedProposal === null) return;
@@ -192,7 +198,7 @@ class EraTransitionActor {
     this.#step({ type: 'ended', handOver, state }, context);
   }
 
-  #step(input: SuccessionInput, context: Context): void {
+  #step(input: EraSuccessionInput, context: Context): void {
     for (const effect of this.#activeSuccession?.core.step({ ...input, nowUs: context.nowUs() }) ??
       []) {
       if (effect.type === 'enter') this.#enterEra(effect.inheritedState, context);
@@ -212,9 +218,9 @@ class EraTransitionActor {
       ...inherited,
       namesake: this.#findNamesakeNumber(eraConfiguration.initialVoters, inherited.state),
     };
-    const { storage, boot, log, engines } = this.#options;
+    const { storage, boot, log, engineSwitch } = this.#options;
     const isForced = inherited.chain.some(
-      ({ handOver }) => handOver.isForced && handOver.era > engines.era.eraConfiguration.era,
+      ({ handOver }) => handOver.isForced && handOver.era > engineSwitch.era.eraConfiguration.era,
     );
     // A recovery changes epochs under running migrations and starts. A restart ends all of those,
     // and checks every VM against the log. A host that has never been a member has none, and
@@ -238,12 +244,13 @@ class EraTransitionActor {
     const { host, boot, log } = this.#options;
     const initialState = createInitialMachine({ initialVoters, stateAfterLastEntry: lastState });
     const isThisBootRecorded = [initialState, log.machine].some(
-      (machine) => machine.bootOf(host)?.nonce === boot.nonce,
+      (machine) => machine.lastBootOf(host)?.nonce === boot.nonce,
     );
     const hasNameBeenUsed =
-      initialState.bootOf(host) !== null ||
+      initialState.lastBootOf(host) !== null ||
       initialState.hosts.wasDismissed(host) ||
-      (initialState.eraVoting.era.engine === 'raft' && this.#hadOtherKey(initialVoters, lastState));
+      (initialState.eraVoting.era.engine === 'raft' &&
+        this.#hadOtherVoterKey(initialVoters, lastState));
     return hasNameBeenUsed && !isThisBootRecorded && !boot.isJoined
       ? initialState.hosts.numberOf(host)
       : null;
@@ -254,7 +261,7 @@ class EraTransitionActor {
    * earlier host of the same name that became a PBFT voter and never restarted, for which the log
    * records no agent start.
    */
-  #hadOtherKey(initialVoters: readonly string[], lastState: Uint8Array): boolean {
+  #hadOtherVoterKey(initialVoters: readonly string[], lastState: Uint8Array): boolean {
     const previousEraState = new OwnershipMachine({ initialVoters });
     previousEraState.restore(lastState);
     const voterKey = previousEraState.eraVoting.era.voterKeys.find(
@@ -267,9 +274,9 @@ class EraTransitionActor {
   }
 
   #onEraEntered(era: OpenedEra, context: Context): void {
-    const { engines, log, report } = this.#options;
+    const { engineSwitch, log, report } = this.#options;
     assert(this.#activeSuccession !== null, 'the succession core is running');
-    engines.changeTo(era, log);
+    engineSwitch.switchToEra(era, log);
     const { number, engine, why } = log.machine.eraVoting.era;
     report(
       { era: number, engine, voters: era.eraConfiguration.voters, why },

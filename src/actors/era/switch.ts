@@ -52,7 +52,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       : { ...eraConfiguration, number: engine.replicaNumber };
   }
 
-  isOfNamesake(machine: OwnershipMachine): boolean {
+  listsNamesakeHost(machine: OwnershipMachine): boolean {
     return this.#era.engine.listsNamesakeHost(machine);
   }
 
@@ -62,7 +62,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     const engine = this.#era.engine.spawn({
       ...this.#wiring,
       log,
-      actors: this.#actorsOf(era),
+      actors: this.#actorHostForEra(era),
       send: (peer, envelope) => {
         if (!mayVote() || (log.outvotedAt !== null && carriesState(envelope))) return;
         // Append the era number to the address, so that only the peer's engine for the same log
@@ -75,7 +75,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     return this;
   }
 
-  changeTo(era: OpenedEra, log: AppliedLog): void {
+  switchToEra(era: OpenedEra, log: AppliedLog): void {
     for (const done of this.#pendingProposals) done(ERA_OVER_ANSWER);
     for (const stop of this.#actorStopCallbacks.splice(0)) stop();
     this.#era = era;
@@ -110,7 +110,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     return tellResult;
   }
 
-  #actorsOf(era: number): EngineWiring['actors'] {
+  #actorHostForEra(era: number): EngineWiring['actors'] {
     const { actors } = this.#wiring;
     return {
       stop: (ref) => actors.stop(ref),

@@ -51,7 +51,7 @@ export class VerifyingOwnership implements Ownership {
     this.#log = log;
     // When the consensus engine changes, this listener is called for every VM as well.
     inner.onChange((_, now) => now !== null && this.#attestFrozen(now));
-    log.entryListeners.push(() => this.#releaseCommits());
+    log.entryListeners.push(() => this.#retryUnblockedCommits());
   }
 
   propose(
@@ -77,7 +77,7 @@ export class VerifyingOwnership implements Ownership {
       }
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
       this.#waitingCommits.add({ ...command, retry: () => this.propose(command, timeoutMs, done) });
-      this.#releaseCommits();
+      this.#retryUnblockedCommits();
     });
   }
 
@@ -85,7 +85,7 @@ export class VerifyingOwnership implements Ownership {
     this.#frozenMigrationIds = [...this.#frozenMigrationIds, migrationId].slice(
       -FROZEN_MIGRATIONS_MAX,
     );
-    if (this.#isVerifying) for (const vm of this.list()) this.#attestFrozen(vm);
+    if (this.#isUnderPbft) for (const vm of this.list()) this.#attestFrozen(vm);
   }
 
   get(vm: string): VmOwnership | null {
@@ -131,7 +131,7 @@ export class VerifyingOwnership implements Ownership {
     return { ...this.#inner.group(), consensus };
   }
 
-  get #isVerifying(): boolean {
+  get #isUnderPbft(): boolean {
     return this.#log.machine.eraVoting.era.engine === 'pbft';
   }
 
@@ -140,18 +140,18 @@ export class VerifyingOwnership implements Ownership {
    * ignored: if the entry is lost, the destination cannot commit and the source aborts.
    */
   #attestFrozen({ vm, epoch, owner, migration }: VmOwnership): void {
-    if (!this.#isVerifying || owner !== this.#self || migration === null) return;
+    if (!this.#isUnderPbft || owner !== this.#self || migration === null) return;
     const inFavourOf = migration.migrationId;
     if (!this.#frozenMigrationIds.includes(inFavourOf)) return;
     this.#frozenMigrationIds = this.#frozenMigrationIds.filter((id) => id !== inFavourOf);
     this.#inner.propose({ type: 'fence', vm, epoch, host: owner, inFavourOf }, null, () => {});
   }
 
-  #releaseCommits(): void {
+  #retryUnblockedCommits(): void {
     for (const commit of this.#waitingCommits) {
       const { vm, migrationId, retry } = commit;
       const isMigrationPending =
-        this.#isVerifying && this.get(vm)?.migration?.migrationId === migrationId;
+        this.#isUnderPbft && this.get(vm)?.migration?.migrationId === migrationId;
       if (isMigrationPending && !this.#log.machine.attestations.isFreezeAttested(vm, migrationId))
         continue;
       this.#waitingCommits.delete(commit);
@@ -160,7 +160,10 @@ export class VerifyingOwnership implements Ownership {
   }
 
   #notVouchedError(vm: string): DwcpError {
-    const missingVouchCount = this.#log.machine.attestations.countMissingVouches(vm, this.#self);
+    const missingVouchCount = this.#log.machine.attestations.countMissingClaimVouches(
+      vm,
+      this.#self,
+    );
     return new DwcpError(
       'ERR_DWCP_CONSENT',
       `under consensus "pbft", other voters must confirm that the host that owns "${vm}" is powered off before another host may take the VM over`,

@@ -42,9 +42,9 @@ export class Cell<S, M> implements ActorContext<M> {
    * Set once the actor has been asked to stop. From then on `tell` refuses messages and returns
    * `dead`, although the actor may still be handling its current message.
    */
-  stopping = false;
-  crashed = false;
-  terminated: Terminated | null = null;
+  isStopping = false;
+  hasCrashed = false;
+  termination: Terminated | null = null;
 
   readonly #runtime: ActorRuntime;
   readonly #options: SpawnOptions<S, M>;
@@ -72,12 +72,12 @@ export class Cell<S, M> implements ActorContext<M> {
   }
 
   tell(message: M): TellResult {
-    if (this.stopping) {
-      this.#deadLetter(message, 'dead');
+    if (this.isStopping) {
+      this.#reportDeadLetter(message, 'dead');
       return 'dead';
     }
     if (!this.mailbox.offer(message)) {
-      this.#deadLetter(message, 'full');
+      this.#reportDeadLetter(message, 'full');
       return 'full';
     }
     this.waker.wake();
@@ -85,8 +85,8 @@ export class Cell<S, M> implements ActorContext<M> {
   }
 
   putReserved(message: M, timerId: string | null = null): MailboxEntry<M> | null {
-    if (this.stopping) {
-      this.#deadLetter(message, 'dead');
+    if (this.isStopping) {
+      this.#reportDeadLetter(message, 'dead');
       return null;
     }
     const mailboxEntry = this.mailbox.putReserved(message, timerId);
@@ -95,8 +95,8 @@ export class Cell<S, M> implements ActorContext<M> {
   }
 
   /** Delivers at most `limit` messages. Returns true if more are queued. */
-  turn(limit: number): boolean {
-    for (let count = 0; count < limit && !this.stopping; count += 1) {
+  runTurn(limit: number): boolean {
+    for (let count = 0; count < limit && !this.isStopping; count += 1) {
       if (this.#state === null) {
         this.#runtime.run(this, () => this.#store(this.#options.initialState(this)));
         continue;
@@ -105,12 +105,12 @@ export class Cell<S, M> implements ActorContext<M> {
       const mailboxEntry = this.mailbox.take();
       if (mailboxEntry === null) return false;
       if (mailboxEntry.timerId !== null) this.#timers.delete(mailboxEntry.timerId);
-      this.#runtime.delivered();
+      this.#runtime.countDeliveredMessage();
       this.#runtime.run(this, () =>
         this.#store(this.#options.behavior(value, mailboxEntry.message, this)),
       );
     }
-    return !this.stopping && this.mailbox.size > 0;
+    return !this.isStopping && this.mailbox.size > 0;
   }
 
   /**
@@ -130,20 +130,20 @@ export class Cell<S, M> implements ActorContext<M> {
       mailboxEntry !== null;
       mailboxEntry = this.mailbox.take()
     ) {
-      this.#deadLetter(mailboxEntry.message, 'stopped');
+      this.#reportDeadLetter(mailboxEntry.message, 'stopped');
       this.#options.onUnread?.(mailboxEntry.message);
     }
     this.waker.remove();
     const terminated: Terminated = {
       path: this.self.path,
       incarnation: this.self.incarnation,
-      reason: this.crashed ? 'crashed' : 'stopped',
+      reason: this.hasCrashed ? 'crashed' : 'stopped',
     };
-    this.terminated = terminated;
+    this.termination = terminated;
     const watchers = this.#watchers;
     this.#watchers = [];
     for (const { cell, toMessage } of watchers) {
-      if (!cell.stopping) cell.putReserved(toMessage(terminated));
+      if (!cell.isStopping) cell.putReserved(toMessage(terminated));
     }
   }
 
@@ -168,7 +168,7 @@ export class Cell<S, M> implements ActorContext<M> {
   watch<M2>(ref: ActorRef<M2>, toMessage: (terminated: Terminated) => M): void {
     this.#assertInTurn('watch');
     const cell = cellOf(ref);
-    if (cell.terminated !== null) this.putReserved(toMessage(cell.terminated));
+    if (cell.termination !== null) this.putReserved(toMessage(cell.termination));
     else cell.#watchers.push({ cell: this, toMessage });
   }
 
@@ -242,8 +242,8 @@ export class Cell<S, M> implements ActorContext<M> {
     assert(false, `${what} is asked for inside a turn of ${this.self.path}`);
   }
 
-  #deadLetter(message: M, reason: DeadLetter['reason']): void {
+  #reportDeadLetter(message: M, reason: DeadLetter['reason']): void {
     const { path, incarnation } = this.self;
-    this.#runtime.deadLetter({ path, incarnation, message, reason });
+    this.#runtime.reportDeadLetter({ path, incarnation, message, reason });
   }
 }

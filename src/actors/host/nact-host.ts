@@ -63,7 +63,7 @@ class NactWaker implements Waker {
     const turn = (): void => {
       // `#isScheduled` means that a turn is already scheduled. It stays set while the actor runs, so that
       // messages which arrive and are handled during this turn do not schedule another, empty turn.
-      const hasMoreMessages = cell.turn(MESSAGES_PER_TURN);
+      const hasMoreMessages = cell.runTurn(MESSAGES_PER_TURN);
       this.#isScheduled = false;
       if (hasMoreMessages) this.wake();
     };

@@ -93,11 +93,11 @@ export class ActorRuntime implements ActorHost {
     return this.#runningCell === cell;
   }
 
-  delivered(): void {
+  countDeliveredMessage(): void {
     this.#deliveredCount += 1;
   }
 
-  deadLetter(letter: DeadLetter): void {
+  reportDeadLetter(letter: DeadLetter): void {
     this.#deadLetterCount += 1;
     this.#options.onDeadLetter(letter);
   }
@@ -123,13 +123,13 @@ export class ActorRuntime implements ActorHost {
     try {
       deliver();
     } catch (error) {
-      cell.crashed = true;
+      cell.hasCrashed = true;
       this.stopCell(cell);
       this.report(cell, error);
     } finally {
       this.#runningCell = null;
     }
-    this.#endPending();
+    this.#processPendingStops();
   }
 
   report(cell: AnyCell, error: unknown): void {
@@ -138,13 +138,13 @@ export class ActorRuntime implements ActorHost {
   }
 
   stopCell(cell: AnyCell): void {
-    if (cell.terminated !== null || cell.stopping) return;
+    if (cell.termination !== null || cell.isStopping) return;
     markStopping(cell);
     this.#pendingStops.push(cell);
-    this.#endPending();
+    this.#processPendingStops();
   }
 
-  #endPending(): void {
+  #processPendingStops(): void {
     if (this.#runningCell !== null || this.#isTearingDown) return;
     this.#isTearingDown = true;
     try {
@@ -157,8 +157,8 @@ export class ActorRuntime implements ActorHost {
   }
 
   #end(cell: AnyCell): void {
-    if (cell.terminated !== null) return;
-    cell.stopping = true;
+    if (cell.termination !== null) return;
+    cell.isStopping = true;
     for (const child of [...cell.children.values()].reverse()) this.#end(child);
     cell.end();
     this.#cells.delete(cell);
@@ -167,6 +167,6 @@ export class ActorRuntime implements ActorHost {
 }
 
 function markStopping(cell: AnyCell): void {
-  cell.stopping = true;
+  cell.isStopping = true;
   for (const child of cell.children.values()) markStopping(child);
 }

@@ -7,7 +7,10 @@ const BACKOFF_MAX_MS = 5000;
  * Exponential backoff with 50% jitter, so that a restarted host's peers do not all dial at once.
  */
 export function backoffUs(attempt: number, random: RandomStream): number {
-  const fullMs = Math.min(BACKOFF_MAX_MS, INITIAL_BACKOFF_MS * 2 ** Math.min(attempt, 16));
-  const halfMs = Math.floor(fullMs / 2);
+  const backoffBeforeJitterMs = Math.min(
+    BACKOFF_MAX_MS,
+    INITIAL_BACKOFF_MS * 2 ** Math.min(attempt, 16),
+  );
+  const halfMs = Math.floor(backoffBeforeJitterMs / 2);
   return (halfMs + random.below(halfMs + 1)) * 1000;
 }

@@ -53,18 +53,18 @@ export class LinkHandshakeFactory {
       introduction: links.guard?.introduction(peer.id),
       checkIntroduction: (introduction) => {
         links.guard?.onIntroduction(peer.id, introduction);
-        return this.objection();
+        return this.checkPeerRefusal();
       },
     });
   }
 
   /** Remembers the peer's process, so that the next handshake can tell whether it restarted. */
-  connected({ peerIncarnation }: LinkAgreement): void {
+  recordPeerIncarnation({ peerIncarnation }: LinkAgreement): void {
     this.#lastPeerIncarnation = peerIncarnation;
   }
 
   /** Why this peer must be rejected, or null. A reason is logged once, however often it dials. */
-  objection(): DwcpError | null {
+  checkPeerRefusal(): DwcpError | null {
     const { links, peer } = this.#options;
     const { guard, log } = links;
     const error = guard?.refusalOf(peer.id) ?? null;

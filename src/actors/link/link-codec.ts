@@ -37,30 +37,30 @@ export class LinkCodecSelector {
   /** Takes a new bulk link. What was learned over the last one is kept. */
   prepare(bulk: BulkLink): void {
     this.#bulk = bulk;
-    this.#apply();
+    this.#applyCodecPolicy();
   }
 
   set(changed: Partial<CodecSettings>): void {
     this.#settings = { ...this.#settings, ...changed };
-    this.#apply();
+    this.#applyCodecPolicy();
   }
 
-  /** Encodes until `endForcing`. False if the link encoded already. */
-  force(migrationId: string): boolean {
+  /** Encodes until `endForcedEncoding`. False if the link encoded already. */
+  forceEncoding(migrationId: string): boolean {
     const wasRaw = chooseEncoding(this.#facts()).kind === 'raw';
     this.#forcingMigrationIds.add(migrationId);
-    this.#apply();
+    this.#applyCodecPolicy();
     return wasRaw;
   }
 
-  endForcing(migrationId: string): void {
-    if (this.#forcingMigrationIds.delete(migrationId)) this.#apply();
+  endForcedEncoding(migrationId: string): void {
+    if (this.#forcingMigrationIds.delete(migrationId)) this.#applyCodecPolicy();
   }
 
   /** Probes the network if need be, while the destination prepares for the transfer. */
-  willSend(bytes: number, context: LinkContext): void {
+  probeBeforeTransfer(bytes: number, context: LinkContext): void {
     const nowUs = context.nowUs();
-    if (this.#activeProbe !== null || this.#networkRate.isTrusted(nowUs)) return;
+    if (this.#activeProbe !== null || this.#networkRate.isRateFresh(nowUs)) return;
     if (bytes < PROBED_TRANSFER_BYTES_MIN || !isWorthProbing(this.#facts())) return;
     const probe = this.#bulk?.probe?.(PROBE_BYTES) ?? null;
     if (probe === null) return;
@@ -87,9 +87,9 @@ export class LinkCodecSelector {
   sessionEnded(): void {
     this.#endProbe();
     this.#networkRate.markStale();
-    // A migration that ends while the link is down cannot call `endForcing`.
+    // A migration that ends while the link is down cannot call `endForcedEncoding`.
     this.#forcingMigrationIds.clear();
-    this.#apply();
+    this.#applyCodecPolicy();
   }
 
   #schedulePoll(context: LinkContext): void {
@@ -103,7 +103,7 @@ export class LinkCodecSelector {
 
   #onRateUpdated(context: LinkContext): void {
     const before = this.#bulk?.codecPolicy().kind;
-    this.#apply();
+    this.#applyCodecPolicy();
     if (this.#bulk?.codecPolicy().kind === before) return;
     const fields = { peer: this.#peer, bytesPerSec: this.#networkRate.bytesPerSec };
     const text =
@@ -123,7 +123,7 @@ export class LinkCodecSelector {
   }
 
   /** Sets only a new policy, because the engine then drops its own estimate of the wire's rate. */
-  #apply(): void {
+  #applyCodecPolicy(): void {
     const policy = chooseEncoding(this.#facts());
     if (JSON.stringify(policy) === JSON.stringify(this.#bulk?.codecPolicy())) return;
     this.#bulk?.setCodecPolicy(policy);

@@ -54,7 +54,7 @@ const FIRST_STREAM_TIMEOUT_US = 2_000_000;
  * The most received messages that may wait for delivery to the node actor. If more arrive, the
  * connection is closed.
  */
-const MAX_WAITING_REPORTS = 1024;
+const WAITING_REPORTS_MAX = 1024;
 
 export class Link {
   readonly #options: LinkOptions;
@@ -62,7 +62,7 @@ export class Link {
   readonly #isDialler: boolean;
   readonly #dialler: LinkDialler;
   readonly #reportQueue: LinkReportQueue;
-  readonly #modes: LinkModeController;
+  readonly #modeController: LinkModeController;
   readonly #handshakeFactory: LinkHandshakeFactory;
   readonly #bulk: ReusableBulkLink;
   #session: LinkSession | null = null;
@@ -75,7 +75,7 @@ export class Link {
     this.#isDialler = links.nodeId < peer.id;
     this.#dialler = new LinkDialler(links, peer);
     this.#reportQueue = new LinkReportQueue(links.report, peer.id);
-    this.#modes = new LinkModeController({
+    this.#modeController = new LinkModeController({
       links,
       peer: peer.id,
       isDialler: this.#isDialler,
@@ -88,7 +88,7 @@ export class Link {
       onBroken: (error, context) => this.#fail(error, context),
     });
     this.#handshakeFactory = new LinkHandshakeFactory(options);
-    this.#bulk = new ReusableBulkLink(links, peer.id, this.#modes);
+    this.#bulk = new ReusableBulkLink(links, peer.id, this.#modeController);
   }
 
   start(context: LinkContext): void {
@@ -115,22 +115,22 @@ export class Link {
           this.#fail(peerNotReadingError(this.#peer), context);
         return;
       case 'setMaxBandwidth':
-        this.#modes.setLimit(message);
+        this.#modeController.setLimit(message);
         return this.#bulk.setMaxBandwidth(message.bytesPerSec);
       case 'press': {
         const outcome = this.#speedUp(message.what, message.migrationId, context);
         return context.effect(() => message.done(outcome));
       }
       case 'release':
-        return this.#modes.codec.endForcing(message.migrationId);
+        return this.#modeController.codecSelector.endForcedEncoding(message.migrationId);
       case 'setMode':
-        return this.#modes.setPolicy(message.policy, context);
+        return this.#modeController.setPolicy(message.policy, context);
       case 'willSend':
-        return this.#modes.codec.willSend(message.bytes, context);
+        return this.#modeController.codecSelector.probeBeforeTransfer(message.bytes, context);
       case 'pollProbe':
-        return this.#modes.codec.pollProbe(context);
+        return this.#modeController.codecSelector.pollProbe(context);
       case 'mode':
-        return this.#modes.receive(message.what, context);
+        return this.#modeController.receive(message.what, context);
       case 'dial':
         return this.#dial(context);
       case 'dialled':
@@ -146,7 +146,7 @@ export class Link {
         return this.#onJoin(message, context);
       case 'joined':
         if (message.session !== this.#session?.number) return;
-        this.#session.established?.streams.joined(message.lane, message.stream, context);
+        this.#session.established?.streams.onStreamJoined(message.lane, message.stream, context);
         return this.#markLinkUp(this.#session, context);
       case 'streamTrouble':
         if (message.session === this.#session?.number) this.#session.streamError = message.error;
@@ -178,7 +178,7 @@ export class Link {
       }
       return problem === null ? succeeded(undefined) : failed(unsupportedError(problem));
     }
-    if (this.#modes.codec.force(migrationId)) return succeeded(undefined);
+    if (this.#modeController.codecSelector.forceEncoding(migrationId)) return succeeded(undefined);
     return failed(unsupportedError('the link already uses adaptive compression'));
   }
 
@@ -238,7 +238,7 @@ export class Link {
 
   /** Ends an established session with a peer that has turned out not to belong to this cluster. */
   #endSessionIfRefused(session: LinkSession, context: LinkContext): boolean {
-    const error = this.#handshakeFactory.objection();
+    const error = this.#handshakeFactory.checkPeerRefusal();
     if (error !== null) this.#performHandshakeEffects(session, refusalEffects(error), context);
     return error !== null;
   }
@@ -249,7 +249,7 @@ export class Link {
     if (agreement.features.includes(CONTENT_CACHE_FEATURE)) bulk.shareContent();
     const key = { hmac: hmacSha256, secret: session.channel.secret };
     const { number } = session;
-    const shared = { links, peer, session: number, settings: this.#modes.settings };
+    const shared = { links, peer, session: number, settings: this.#modeController.settings };
     const streams = new LinkStreams(
       { ...shared, key, bulk, agreement, isDialler: this.#isDialler },
       context.nowUs(),
@@ -259,8 +259,8 @@ export class Link {
     this.#scheduleStreamTuning(context, STREAM_TUNING_INTERVAL_US);
     this.#scheduleStreamCheck(context.nowUs() + FIRST_STREAM_TIMEOUT_US, session, context);
     if (!agreement.features.includes(MODES_FEATURE)) return;
-    const takePingUs = (): number | null => session.takePingUs();
-    this.#modes.begin({ bulk, streams, takeRttSampleUs: takePingUs }, context);
+    const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
+    this.#modeController.begin({ bulk, streams, takeRttSampleUs: takeRttSampleUs }, context);
   }
 
   #onJoin(join: StreamJoin, context: LinkContext): void {
@@ -310,10 +310,10 @@ export class Link {
     session.isUp = true;
     this.#dialler.resetBackoff();
     this.#reportQueue.forgetProblems();
-    this.#handshakeFactory.connected(agreement);
+    this.#handshakeFactory.recordPeerIncarnation(agreement);
     const { peerRestarted, features } = agreement;
-    const up = { peer: this.#peer, bulk, link: context.self, peerRestarted, features };
-    this.#reportQueue.tell({ type: 'linkUp', ...up }, context);
+    const linkUpFields = { peer: this.#peer, bulk, link: context.self, peerRestarted, features };
+    this.#reportQueue.tell({ type: 'linkUp', ...linkUpFields }, context);
     const earlyEnvelopes = session.earlyEnvelopes;
     session.earlyEnvelopes = [];
     for (const envelope of earlyEnvelopes) this.#reportEnvelope(session, envelope, context);
@@ -352,8 +352,11 @@ export class Link {
     } else if (linkPong) {
       session.onPong(context.nowUs());
     } else if (laneRequest) {
-      session.established?.streams.grant(laneRequest, context);
-    } else if (session.established !== null && this.#modes.receiveEnvelope(envelope, context)) {
+      session.established?.streams.applyLaneRequest(laneRequest, context);
+    } else if (
+      session.established !== null &&
+      this.#modeController.receiveEnvelope(envelope, context)
+    ) {
       return;
     } else if (session.established === null) {
       if (refuseIfNameTaken(envelope.linkCall, session.channel, this.#options.links)) return;
@@ -367,7 +370,7 @@ export class Link {
   #reportEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
     if (this.#endSessionIfRefused(session, context)) return;
     const backlogCount = session.isUp ? this.#reportQueue.waiting : session.earlyEnvelopes.length;
-    if (backlogCount >= MAX_WAITING_REPORTS) {
+    if (backlogCount >= WAITING_REPORTS_MAX) {
       this.#fail(
         linkLostError(this.#peer, 'this host is too busy to process its messages'),
         context,
@@ -388,7 +391,7 @@ export class Link {
     context.setTimer('tick', nextAlignedTickUs(nowUs, TICK_US), { type: 'tick' });
     const session = this.#session;
     if (session === null) return;
-    const { silenceTimeoutMs } = this.#modes.settings;
+    const { silenceTimeoutMs } = this.#modeController.settings;
     if (nowUs - session.lastContactUs >= silenceTimeoutMs * 1000) {
       return this.#fail(
         linkLostError(this.#peer, `nothing was received for ${silenceTimeoutMs / 1e3} s`),
@@ -404,7 +407,7 @@ export class Link {
     const session = this.#session;
     const streams = session?.established?.streams;
     if (session === null || streams === undefined) return;
-    const laneRequests = streams.climb(context);
+    const laneRequests = streams.tuneStreamCount(context);
     this.#scheduleStreamTuning(context, streams.isIdle ? TICK_US : STREAM_TUNING_INTERVAL_US);
     for (const laneRequest of laneRequests) {
       this.#send(session, { from: 'link', to: 'link', linkLaneWish: laneRequest }, context);
@@ -423,9 +426,9 @@ export class Link {
   #fail(error: DwcpError, context: LinkContext): void {
     const session = this.#session;
     this.#session = null;
-    this.#modes.end(context);
+    this.#modeController.end(context);
     session?.close(context);
-    this.#reportQueue.down(error, session?.isUp === true, context);
+    this.#reportQueue.reportLinkDown(error, session?.isUp === true, context);
     if (this.#isDialler) this.#dialler.scheduleDial(context);
   }
 }

@@ -61,7 +61,7 @@ const STALL_REPORT_DELAY_US = 1_000_000;
 const INITIAL_AUTO_MODE: LinkMode = 'datacenter';
 
 export class LinkModeController {
-  readonly codec: LinkCodecSelector;
+  readonly codecSelector: LinkCodecSelector;
   readonly #options: LinkModesOptions;
   readonly #classifier: ModeClassifier;
   readonly #meter = new PathMeter();
@@ -90,7 +90,7 @@ export class LinkModeController {
     this.#classifier = new ModeClassifier(links.modeRules ?? DEFAULT_MODE_THRESHOLDS);
     this.#governor = new ModeGovernor(mode, links.modeRules ?? DEFAULT_MODE_CHANGE_LIMITS);
     this.#modeSwitch = new ModeSwitch(mode, MODE_SWITCH_TIMEOUT_US);
-    this.codec = new LinkCodecSelector(links, options.peer, mode);
+    this.codecSelector = new LinkCodecSelector(links, options.peer, mode);
     this.#settings = resolveLinkSettings(mode, links);
     this.#chunkTuner = new ChunkTuner(this.#settings.chunk);
   }
@@ -101,13 +101,13 @@ export class LinkModeController {
 
   setLimit(limit: LinkBandwidthLimit): void {
     this.#limitBytesPerSec = limit.bytesPerSec;
-    this.codec.set({ limitBytesPerSec: limit.configuredBytesPerSec ?? 0 });
+    this.codecSelector.set({ limitBytesPerSec: limit.configuredBytesPerSec ?? 0 });
   }
 
   /** Applies the current mode's settings to a new bulk link. */
   prepare(bulk: BulkLink): void {
     this.#tune(bulk, this.#settings);
-    this.codec.prepare(bulk);
+    this.codecSelector.prepare(bulk);
   }
 
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */
@@ -131,14 +131,14 @@ export class LinkModeController {
     context.cancelTimer('mode-late');
     context.cancelTimer('mode-look');
     this.#isAdoptionPollDone = true;
-    this.codec.sessionEnded();
+    this.codecSelector.sessionEnded();
     this.#run({ type: 'linkLost', nowUs: context.nowUs() }, context);
   }
 
   setPolicy(policy: ModePolicy, context: LinkContext): void {
     if (policy === this.#policy) return;
     this.#policy = policy;
-    this.codec.set({ isModePinned: policy !== 'auto' });
+    this.codecSelector.set({ isModePinned: policy !== 'auto' });
     this.#governor.onOperatorRequest();
     this.#report(context);
     if (this.#activeTransport === null) return;
@@ -193,14 +193,14 @@ export class LinkModeController {
     // On a slow path, even busy streams may go a whole interval without an acknowledgement.
     const isIdle =
       sample !== null && sample.bytesPerSec.lowerBound === null && sample.lossShare === null;
-    const nextUs = isIdle
+    const nextSampleAtUs = isIdle
       ? nextAlignedTickUs(nowUs, IDLE_SAMPLE_INTERVAL_US)
       : nowUs + BUSY_SAMPLE_INTERVAL_US;
-    context.setTimer('mode', nextUs, { type: 'mode', what: 'sample' });
+    context.setTimer('mode', nextSampleAtUs, { type: 'mode', what: 'sample' });
     if (sample === null) return;
     this.#classifier.add(sample);
     this.#tuneChunks(bulk, sample);
-    this.codec.onSample(sample, context);
+    this.codecSelector.onSample(sample, context);
     if (this.#options.isDialler) this.#considerModeChange(context);
     else this.#publishView(context);
   }
@@ -215,12 +215,12 @@ export class LinkModeController {
       this.#tune(bulk, this.#settings);
   }
 
-  #view(): ModeView {
+  #ownModeView(): ModeView {
     return { policy: this.#policy, verdict: this.#classifier.verdict(this.#modeSwitch.mode) };
   }
 
   #publishView(context: LinkContext): void {
-    const { policy, verdict } = this.#view();
+    const { policy, verdict } = this.#ownModeView();
     const text = `${policy} ${verdict?.mode ?? ''}`;
     if (text === this.#lastPublishedView) return;
     this.#lastPublishedView = text;
@@ -241,9 +241,9 @@ export class LinkModeController {
   }
 
   #considerModeChange(context: LinkContext): boolean {
-    if (this.#peerModeView === null || !this.#modeSwitch.isSteady) return false;
+    if (this.#peerModeView === null || !this.#modeSwitch.isIdle) return false;
     const nowUs = context.nowUs();
-    const decision = this.#governor.decide(nowUs, this.#view(), this.#peerModeView);
+    const decision = this.#governor.decide(nowUs, this.#ownModeView(), this.#peerModeView);
     if (decision === null) return false;
     const { to, forced, reason, sinceUs } = decision;
     this.#changeDecidedAtUs = nowUs;
@@ -264,7 +264,7 @@ export class LinkModeController {
       switch (effect.type) {
         case 'apply': {
           const { step, mode } = effect;
-          const error = this.#apply(step, mode, context);
+          const error = this.#applyModeStep(step, mode, context);
           this.#run({ type: 'applied', nowUs, step, error }, context);
           break;
         }
@@ -336,8 +336,8 @@ export class LinkModeController {
     const { streams, effectiveStreams, effectiveUs, stallUs } = bulk.tuning();
     const nowUs = context.nowUs();
     const elapsedUs = nowUs - this.#modeAppliedAtUs;
-    const isEffective = streams > 0 && effectiveStreams === streams;
-    const shouldContinue = !isEffective && elapsedUs < ADOPTION_POLL_TIMEOUT_US;
+    const isAdoptedByAllStreams = streams > 0 && effectiveStreams === streams;
+    const shouldContinue = !isAdoptedByAllStreams && elapsedUs < ADOPTION_POLL_TIMEOUT_US;
     this.#isAdoptionPollDone = !shouldContinue;
     if (shouldContinue) {
       // Poll idle links slowly, since an overloaded host may switch the mode of all links at once.
@@ -355,13 +355,13 @@ export class LinkModeController {
     this.#isStallReported = true;
     this.#lastModeChange = {
       ...this.#lastModeChange,
-      effectiveMs: isEffective ? effectiveUs / 1000 : null,
+      effectiveMs: isAdoptedByAllStreams ? effectiveUs / 1000 : null,
       stallMs: stallUs > 0 ? stallUs / 1000 : null,
     };
     this.#report(context);
   }
 
-  #apply(step: ModeStep, mode: LinkMode, context: LinkContext): string | null {
+  #applyModeStep(step: ModeStep, mode: LinkMode, context: LinkContext): string | null {
     const { bulk, streams } = this.#activeTransport ?? {};
     if (bulk === undefined || streams === undefined) return 'the link is down';
     const settings = resolveLinkSettings(mode, this.#options.links);
@@ -370,7 +370,7 @@ export class LinkModeController {
         this.#chunkTuner = new ChunkTuner(settings.chunk);
         return this.#tune(bulk, settings);
       case 'codecs':
-        this.codec.set({ mode });
+        this.codecSelector.set({ mode });
         return null;
       case 'timeouts':
         this.#settings = settings;

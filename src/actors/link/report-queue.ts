@@ -43,7 +43,7 @@ export class LinkReportQueue {
    * Reports that the connection to the peer ended or could not be made. Repeats of the same failure
    * to connect are dropped.
    */
-  down(error: DwcpError, wasUp: boolean, context: LinkContext): void {
+  reportLinkDown(error: DwcpError, wasUp: boolean, context: LinkContext): void {
     this.#reportedStreamProblem = null;
     if (!wasUp && this.#lastFailureCode === error.code) return;
     const isIdentityError = error.code === 'ERR_DWCP_IDENTITY';

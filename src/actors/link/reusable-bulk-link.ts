@@ -17,14 +17,14 @@ export const TCP_ZERO_COPY_FEATURE = 'tcp-direct';
 export class ReusableBulkLink {
   readonly #linksOptions: LinksOptions;
   readonly #peer: string;
-  readonly #modes: LinkModeController;
+  readonly #modeController: LinkModeController;
   #current: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
-  #maxBandwidth = 0;
+  #maxBytesPerSec = 0;
 
-  constructor(links: LinksOptions, peer: string, modes: LinkModeController) {
+  constructor(links: LinksOptions, peer: string, modeController: LinkModeController) {
     this.#linksOptions = links;
     this.#peer = peer;
-    this.#modes = modes;
+    this.#modeController = modeController;
   }
 
   /** Returns the bulk link for a new session, with that session's keys. */
@@ -39,7 +39,7 @@ export class ReusableBulkLink {
   }
 
   setMaxBandwidth(bytesPerSec: number): void {
-    this.#maxBandwidth = bytesPerSec;
+    this.#maxBytesPerSec = bytesPerSec;
     this.#current?.bulk.setMaxBandwidth(bytesPerSec);
   }
 
@@ -58,12 +58,12 @@ export class ReusableBulkLink {
   #open(keys: BulkKeys | null, { peerIncarnation, features }: LinkAgreement): BulkLink {
     this.#current?.bulk.close();
     const { windowBytes, bulk: transport } = this.#linksOptions;
-    const { startBytes: chunkBytes } = this.#modes.settings.chunk;
+    const { startBytes: chunkBytes } = this.#modeController.settings.chunk;
     const isTcpZeroCopy = features.includes(TCP_ZERO_COPY_FEATURE);
     const peer = this.#peer;
     const bulk = transport.openLink({ peer, windowBytes, chunkBytes, keys, isTcpZeroCopy });
-    bulk.setMaxBandwidth(this.#maxBandwidth);
-    this.#modes.prepare(bulk);
+    bulk.setMaxBandwidth(this.#maxBytesPerSec);
+    this.#modeController.prepare(bulk);
     this.#current = { bulk, peerIncarnation };
     return bulk;
   }

@@ -79,7 +79,7 @@ export class LinkSession {
   }
 
   /** The round trip of a ping answered since the last call, or null. */
-  takePingUs(): number | null {
+  takeRttSampleUs(): number | null {
     const rttUs = this.#unreadRttUs;
     this.#unreadRttUs = null;
     return rttUs;

@@ -93,8 +93,8 @@ export class LinkStreams {
     if (!this.#options.isDialler) return;
     const { start, max } = settings.streams;
     const reason = `the link is in mode ${settings.mode}`;
-    while (this.#lanes.size < start) this.#add(reason, context);
-    for (const lane of [...this.#lanes.keys()].slice(max)) this.#drop(lane, reason, context);
+    while (this.#lanes.size < start) this.#addLane(reason, context);
+    for (const lane of [...this.#lanes.keys()].slice(max)) this.#dropLane(lane, reason, context);
   }
 
   accept(join: StreamJoin, context: LinkContext): void {
@@ -110,10 +110,10 @@ export class LinkStreams {
     inbox.stream.sendJoin(answer);
     const { congestionControl } = this.#settings;
     const options = { ...this.#commonStreamOptions(context), inbox, congestionControl };
-    this.#adopt(context.spawn(acceptedStreamActor(options)), streamIndex, context);
+    this.#registerLane(context.spawn(acceptedStreamActor(options)), streamIndex, context);
   }
 
-  joined(lane: number, stream: number, context: LinkContext): void {
+  onStreamJoined(lane: number, stream: number, context: LinkContext): void {
     const known = this.#lanes.get(lane);
     if (known !== undefined) known.stream = stream;
     const requested = this.#settings.congestionControl;
@@ -130,7 +130,7 @@ export class LinkStreams {
 
   onStreamGone(path: string): void {
     for (const [number, { ref }] of this.#lanes) {
-      if (ref.path === path) this.#forget(number);
+      if (ref.path === path) this.#forgetLane(number);
     }
   }
 
@@ -148,7 +148,7 @@ export class LinkStreams {
    * Measures throughput and adjusts the number of data connections (streams). Only the host that
    * dialled can change that number, so the other host returns requests to send to it.
    */
-  climb(context: LinkContext): readonly dwcp.ILinkLaneWish[] {
+  tuneStreamCount(context: LinkContext): readonly dwcp.ILinkLaneWish[] {
     const nowUs = context.nowUs();
     const known = [...this.#lanes].map(([lane, { stream }]) => ({ lane, stream }));
     const sample = this.#meter.sample(nowUs, known, this.#options.bulk.lanes());
@@ -159,8 +159,8 @@ export class LinkStreams {
     const effects = this.#streamCountTuner.step({ nowUs, ...sample });
     if (!this.#options.isDialler) return effects.map((effect) => this.#toLaneRequest(effect));
     for (const effect of effects) {
-      if (effect.type === 'addLane') this.#add(effect.reason, context);
-      else this.#drop(effect.lane, effect.reason, context);
+      if (effect.type === 'addLane') this.#addLane(effect.reason, context);
+      else this.#dropLane(effect.lane, effect.reason, context);
     }
     return [];
   }
@@ -170,12 +170,12 @@ export class LinkStreams {
   }
 
   /** Carries out the peer's request to add or drop a stream, within this host's limits. */
-  grant(request: dwcp.ILinkLaneWish, context: LinkContext): void {
+  applyLaneRequest(request: dwcp.ILinkLaneWish, context: LinkContext): void {
     if (!this.#options.isDialler || this.#streamCountTuner === null) return;
     const reason = `${this.#options.peer.id}: ${request.reason ?? ''}`;
-    if (request.add) return this.#add(reason, context);
+    if (request.add) return this.#addLane(reason, context);
     const lane = [...this.#lanes].find(([, each]) => each.streamIndex === request.dropStreamIndex);
-    if (lane !== undefined) this.#drop(lane[0], reason, context);
+    if (lane !== undefined) this.#dropLane(lane[0], reason, context);
   }
 
   /**
@@ -191,7 +191,7 @@ export class LinkStreams {
       return { request: null, problem: `the link already has ${count} of at most ${max} streams` };
     const reason = 'one more stream: a migration is not converging';
     if (!this.#options.isDialler) return { request: { add: true, reason }, problem: null };
-    this.#add(reason, context);
+    this.#addLane(reason, context);
     return { request: null, problem: null };
   }
 
@@ -201,7 +201,7 @@ export class LinkStreams {
     return { dropStreamIndex: this.#lanes.get(effect.lane)?.streamIndex ?? 0, reason };
   }
 
-  #add(reason: string, context: LinkContext): void {
+  #addLane(reason: string, context: LinkContext): void {
     if (this.#lanes.size >= this.#settings.streams.max) return;
     const usedStreamIndexes = new Set(
       [...this.#lanes.values()].map(({ streamIndex }) => streamIndex),
@@ -212,15 +212,15 @@ export class LinkStreams {
     this.#log(reason, context);
   }
 
-  #drop(lane: number, reason: string, context: LinkContext): void {
+  #dropLane(lane: number, reason: string, context: LinkContext): void {
     const ref = this.#lanes.get(lane)?.ref;
     if (ref === undefined || this.#lanes.size <= 1) return;
-    this.#forget(lane);
+    this.#forgetLane(lane);
     context.stop(ref as ActorRef<never>);
     this.#log(reason, context);
   }
 
-  #forget(lane: number): void {
+  #forgetLane(lane: number): void {
     this.#lanes.delete(lane);
     this.#meter.forget(lane);
   }
@@ -256,7 +256,7 @@ export class LinkStreams {
       random: links.random.stream(`stream-${peer.id}-${streamIndex}`),
       randomBytes: (count) => links.random.bytes(count),
     });
-    this.#adopt(context.spawn(options), streamIndex, context);
+    this.#registerLane(context.spawn(options), streamIndex, context);
   }
 
   #commonStreamOptions(context: LinkContext): StreamOptions {
@@ -280,7 +280,7 @@ export class LinkStreams {
     };
   }
 
-  #adopt(ref: ActorRef<StreamMessage>, streamIndex: number, context: LinkContext): void {
+  #registerLane(ref: ActorRef<StreamMessage>, streamIndex: number, context: LinkContext): void {
     const { session } = this.#options;
     this.#lanes.set(this.#lastLaneNumber, { ref, streamIndex, stream: null });
     context.watch(ref, (termination) => ({ type: 'streamGone', session, gone: termination }));

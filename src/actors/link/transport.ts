@@ -126,7 +126,7 @@ class Transport {
 
   close(): void {
     this.#control.close();
-    for (const inbox of this.#unidentifiedStreams.values()) inbox.stream.close();
+    for (const eventRelay of this.#unidentifiedStreams.values()) eventRelay.stream.close();
     this.#options.bulk.close();
   }
 
@@ -156,7 +156,7 @@ class Transport {
         this.#acceptStream(message.stream, context);
         return;
       case 'streamEvent':
-        this.#introduce(message.number, message.event, context);
+        this.#routeStreamToLink(message.number, message.event, context);
         return;
       case 'joinTimeout':
         this.#unidentifiedStreams.get(message.number)?.stream.close();
@@ -244,18 +244,18 @@ class Transport {
   }
 
   /** Hands a stream to the link of the peer that it names. That link then authenticates it. */
-  #introduce(number: number, event: BulkStreamEvent, context: Context): void {
-    const inbox = this.#unidentifiedStreams.get(number);
-    if (inbox === undefined || event.type === 'challenge') return;
+  #routeStreamToLink(number: number, event: BulkStreamEvent, context: Context): void {
+    const eventRelay = this.#unidentifiedStreams.get(number);
+    if (eventRelay === undefined || event.type === 'challenge') return;
     this.#unidentifiedStreams.delete(number);
     context.cancelTimer(`join-${number}`);
     if (event.type === 'closed') {
-      inbox.stream.close();
+      eventRelay.stream.close();
       return;
     }
     const { message, challenge } = event;
     const link = this.#links.get(unverifiedNodeIdOf(message) ?? '');
-    const result = link?.tell({ type: 'join', inbox, message, challenge });
-    if (result !== 'accepted') inbox.stream.close();
+    const result = link?.tell({ type: 'join', inbox: eventRelay, message, challenge });
+    if (result !== 'accepted') eventRelay.stream.close();
   }
 }

@@ -46,7 +46,7 @@ const SURVEY_POLL_US = 100_000;
 export class LinkKeeper {
   readonly #dependencies: LinkKeeperDependencies;
   readonly #leases = new LinkLeases();
-  readonly #unlinkedPeers: NonMemberPeerExpiry;
+  readonly #nonMemberExpiry: NonMemberPeerExpiry;
   readonly #surveyCallbacks: (() => void)[] = [];
   /**
    * The peers kept connected for the placement plan in progress. They are picked by free memory,
@@ -56,7 +56,7 @@ export class LinkKeeper {
 
   constructor(dependencies: LinkKeeperDependencies) {
     this.#dependencies = dependencies;
-    this.#unlinkedPeers = new NonMemberPeerExpiry(dependencies);
+    this.#nonMemberExpiry = new NonMemberPeerExpiry(dependencies);
   }
 
   receive(message: LinkKeeperMessage, context: Context): void {
@@ -105,7 +105,8 @@ export class LinkKeeper {
       context,
     );
     context.effect(onPolled);
-    for (const peer of this.#unlinkedPeers.overdue(nowUs)) context.effect(() => peers.forget(peer));
+    for (const peer of this.#nonMemberExpiry.peersToForget(nowUs))
+      context.effect(() => peers.forget(peer));
     // Give each unreachable peer an error to show in the status. If the peer is the side that
     // dials, this host never sees a connection error of its own.
     for (const peer of wantedPeers) {
@@ -137,7 +138,7 @@ export class LinkKeeper {
     }
     // A small cluster keeps all its links open, so there is nothing to do. The exception is a
     // non-voter that knows no leader, because the cluster may have grown without its knowledge.
-    if (!peers.isLarge && !needs.isAdrift) return;
+    if (!peers.isLargeCluster && !needs.isNonVoterWithoutLeader) return;
     if (type === 'close') peers.close(peer);
     else if (type === 'requestDial') peers.requestDial(peer);
     else links.send(peer, { from: KEEP_LINK_PATH, to: KEEP_LINK_PATH });

@@ -54,7 +54,7 @@ export class LinkNeeds {
   }
 
   /** This host is not a voter and knows no leader. */
-  get isAdrift(): boolean {
+  get isNonVoterWithoutLeader(): boolean {
     return !this.isConsensusMember && this.#dependencies.log.group().leader === null;
   }
 
@@ -62,7 +62,7 @@ export class LinkNeeds {
    * Whether the cluster uses PBFT or is switching to it. Hosts then keep all their links, because
    * no single voter is trusted to supply the log.
    */
-  get #isVerifying(): boolean {
+  get #isPbftActiveOrPending(): boolean {
     const { era, passedProposal } = this.#dependencies.log.machine.eraVoting;
     return era.engine === 'pbft' || passedProposal?.engine === 'pbft';
   }
@@ -74,8 +74,12 @@ export class LinkNeeds {
     return isNew;
   }
 
-  mayBringLog(peer: string): boolean {
-    if (this.#dependencies.peers.isConfigured(peer) || this.isConsensusMember || this.#isVerifying)
+  maySupplyLog(peer: string): boolean {
+    if (
+      this.#dependencies.peers.isConfigured(peer) ||
+      this.isConsensusMember ||
+      this.#isPbftActiveOrPending
+    )
       return true;
     const voters = this.#voters();
     return voters.length === 0 || voters.includes(peer) || this.#logSources.includes(peer);
@@ -99,7 +103,8 @@ export class LinkNeeds {
   wanted(nowUs: number, isDown: (peer: string) => boolean): ReadonlySet<string> {
     const { self, peers: peerBook } = this.#dependencies;
     const peers = peerBook.list().map(({ id }) => id);
-    if (this.#leaderLastSeenUs === null || !this.isAdrift) this.#leaderLastSeenUs = nowUs;
+    if (this.#leaderLastSeenUs === null || !this.isNonVoterWithoutLeader)
+      this.#leaderLastSeenUs = nowUs;
     const leaderlessUs = nowUs - this.#leaderLastSeenUs;
     const voters = this.#voters();
     this.#logSources = this.isConsensusMember
@@ -123,7 +128,10 @@ export class LinkNeeds {
     return new Set(
       peers.filter(
         (peer) =>
-          !peerBook.isLarge || this.#isVerifying || peerBook.isConfigured(peer) || needed.has(peer),
+          !peerBook.isLargeCluster ||
+          this.#isPbftActiveOrPending ||
+          peerBook.isConfigured(peer) ||
+          needed.has(peer),
       ),
     );
   }
@@ -147,7 +155,7 @@ export class LinkNeeds {
   #voters(): readonly string[] {
     const { log, peers } = this.#dependencies;
     const { hosts } = log.machine;
-    const storedVoters = hosts.isBootstrapping ? peers.consensusMembers() : [];
+    const storedVoters = hosts.isInInitialState ? peers.consensusMembers() : [];
     if (storedVoters.length > 0) return storedVoters;
     const consensusMembers = hosts
       .list()

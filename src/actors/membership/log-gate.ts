@@ -32,7 +32,7 @@ export class LogSourceFilter implements ActorRef<PeerEvent> {
    * Delivers the withheld `linkUp` events that are now allowed. Call it whenever the result of
    * `maySupplyLog` may have changed.
    */
-  reconsider(): void {
+  deliverAllowedLinkUps(): void {
     for (const [peer, event] of this.#withheldLinkUps) {
       if (this.#maySupplyLog(peer) && this.#replica.tell(event) === 'accepted')
         this.#withheldLinkUps.delete(peer);

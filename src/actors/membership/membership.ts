@@ -65,7 +65,7 @@ class MembershipActor {
     switch (event.type) {
       case 'hosts': {
         const hosts = this.#dependencies.group.hosts();
-        this.#dependencies.view.setMembers(hosts);
+        this.#dependencies.view.pruneHostHealth(hosts);
         return { type: 'hosts', rings: new GossipRings(hosts) };
       }
       case 'renewed':
@@ -92,7 +92,7 @@ class MembershipActor {
         return context.setTimer(timer, atUs, { type: 'timer', timer });
       }
       case 'changed':
-        return this.#dependencies.view.showMember(effect.member, effect.health);
+        return this.#dependencies.view.setMemberHealth(effect.member, effect.health);
       case 'neighbours':
         return this.#dependencies.group.setNeighbours(effect.hosts);
     }

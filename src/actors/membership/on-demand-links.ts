@@ -41,19 +41,19 @@ export class OnDemandLinks {
     this.#needs = needs;
     const { replica } = dependencies.routes;
     assert(replica !== undefined, 'the routes include a replica or a follower');
-    const logSourceFilter = new LogSourceFilter(replica, (peer) => needs.mayBringLog(peer));
+    const logSourceFilter = new LogSourceFilter(replica, (peer) => needs.maySupplyLog(peer));
     const keeper = new LinkKeeper({
       ...dependencies,
       needs,
       isPlanning: () => this.#plans.isRunning,
-      onPolled: () => logSourceFilter.reconsider(),
+      onPolled: () => logSourceFilter.deliverAllowedLinkUps(),
     });
-    const onHosts = (listener: () => void): void =>
+    const addHostListener = (listener: () => void): void =>
       void dependencies.log.hostListeners.push(listener);
     this.#linkKeeper = spawnHostWatchingActor<LinkKeeperMessage>(
       host,
       'link-keeper',
-      { onHostsChanged: onHosts },
+      { onHostsChanged: addHostListener },
       () => keeper,
     );
     this.routes = {
@@ -74,7 +74,7 @@ export class OnDemandLinks {
    */
   isNameTaken(peer: string): boolean {
     const { machine } = this.#dependencies.log;
-    return machine.eraVoting.era.engine === 'raft' && machine.bootOf(peer) !== null;
+    return machine.eraVoting.era.engine === 'raft' && machine.lastBootOf(peer) !== null;
   }
 
   /**
@@ -109,7 +109,7 @@ export class OnDemandLinks {
     const { actor, plans } = planner;
     this.#plans = plans;
     const tell: ActorRef<M>['tell'] = (message) => {
-      if (!this.#dependencies.peers.isLarge) return actor.tell(message);
+      if (!this.#dependencies.peers.isLargeCluster) return actor.tell(message);
       // If the planner's mailbox is full, try again the next time the links are checked.
       const onLinked = (): void => void (actor.tell(message) === 'full' && tell(message));
       return this.#linkKeeper.tell({ type: 'survey', onLinked });

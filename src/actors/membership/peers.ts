@@ -50,7 +50,7 @@ export class PeerBook {
     this.#options = options;
     this.#learnedPeers = new Map(options.learnedPeers.map((peer) => [peer.id, peer]));
     for (const { id } of options.configured) this.#learnedPeers.delete(id);
-    this.#undialledPeers = new Set(this.isLarge ? this.#learnedPeers.keys() : []);
+    this.#undialledPeers = new Set(this.isLargeCluster ? this.#learnedPeers.keys() : []);
   }
 
   get meshHostsMax(): number {
@@ -58,7 +58,7 @@ export class PeerBook {
   }
 
   /** In a large cluster, links to learned peers are opened only on demand. */
-  get isLarge(): boolean {
+  get isLargeCluster(): boolean {
     const { configured } = this.#options;
     return (
       this.#learnedPeers.size > 0 &&
@@ -75,7 +75,7 @@ export class PeerBook {
   }
 
   isOnDemand(id: string): boolean {
-    return this.isLarge && this.#learnedPeers.has(id);
+    return this.isLargeCluster && this.#learnedPeers.has(id);
   }
 
   isClosed(id: string): boolean {
@@ -144,14 +144,14 @@ export class PeerBook {
    * A host without a link has dialled us. Returns the options for its link, or null if it is
    * unknown.
    */
-  dialledBy(id: string): PeerOptions | null {
+  acceptDialFrom(id: string): PeerOptions | null {
     const peer = this.#learnedPeers.get(id);
     this.#undialledPeers.delete(id);
     return peer === undefined ? null : this.#options.linkOptionsFor(peer);
   }
 
   /** Notes the address that a host or an operator gave, and opens the link to that host. */
-  learnedPeers(id: string, address: HostPort): void {
+  learnPeerAndOpenLink(id: string, address: HostPort): void {
     if (
       this.#recordAddress({
         ...this.#learnedPeers.get(id),
@@ -165,7 +165,7 @@ export class PeerBook {
   }
 
   /** Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. */
-  updateHosts(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
+  updateHosts(hosts: readonly GroupHost[], wasDismissed: (host: string) => boolean): void {
     const changedHosts = hosts.filter(({ host: id, address, seat }) => {
       // The log has an empty address for a host that has not announced one.
       const knownAddress = addressForm.read(address) ?? this.#learnedPeers.get(id);
@@ -179,8 +179,8 @@ export class PeerBook {
         })
       );
     });
-    for (const id of [...this.#learnedPeers.keys()].filter(wereDismissed)) this.forget(id);
-    if (!this.isLarge) for (const id of [...this.#undialledPeers]) this.open(id);
+    for (const id of [...this.#learnedPeers.keys()].filter(wasDismissed)) this.forget(id);
+    if (!this.isLargeCluster) for (const id of [...this.#undialledPeers]) this.open(id);
     if (changedHosts.length > 0) this.#store();
   }
 
@@ -225,7 +225,7 @@ export class PeerBook {
     if (links === null || isWildcardAddress(links.ownAddress.host))
       return done(failed(noReachableAddressError(links?.ownAddress)));
     const onAnnounced: Completion<string> = (outcome) => {
-      if (outcome.ok) this.learnedPeers(outcome.value, address);
+      if (outcome.ok) this.learnPeerAndOpenLink(outcome.value, address);
       done(outcome);
     };
     const tellResult = links.transport.tell({

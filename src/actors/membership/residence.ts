@@ -34,7 +34,7 @@ export class HostAddressSync {
   syncAddresses(): void {
     const { self, log, ownership, peers } = this.#dependencies;
     const { hosts } = log.machine;
-    if (hosts.isBootstrapping) return;
+    if (hosts.isInInitialState) return;
     const isNeeded = (host: string): boolean =>
       log.mayNeedVoteOf(host) || missedRecovery(log.machine, host);
     peers.updateHosts(hosts.list(), (host) => hosts.wasDismissed(host) && !isNeeded(host));

@@ -21,7 +21,7 @@ export class NonMemberPeerExpiry {
    * Returns the non-member peers that have been silent too long and should be forgotten. Returns
    * none while this host is cut off from the log, because its member list may then be out of date.
    */
-  overdue(nowUs: number): readonly string[] {
+  peersToForget(nowUs: number): readonly string[] {
     const { self, log, peers, view } = this.#dependencies;
     const { hosts } = log.machine;
     const knownPeers = hosts.get(self) !== null && log.group().leader !== null ? peers.list() : [];

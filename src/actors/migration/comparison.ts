@@ -25,11 +25,12 @@ export function summarizeVerification(
       comparison: null,
     };
   }
-  const { comparedPages, differentPages, complete, isKeyed, cutShortBy } = verification;
+  const { comparedPages, differentPages, complete, usesKeyedDigests, earlyEndReason } =
+    verification;
   const verified = equalityVerdictOf(differentPages, complete);
-  const cause = cutShortBy === null ? '' : `: ${cutShortBy}`;
+  const cause = earlyEndReason === null ? '' : `: ${earlyEndReason}`;
   const incompleteReason = `${comparedPages === 0 ? 'no' : `only ${comparedPages}`} pages were compared${cause}`;
-  const method = isKeyed ? 'keyed' : 'crc32c';
+  const method = usesKeyedDigests ? 'keyed' : 'crc32c';
   return {
     comparedPages,
     differentPages,

@@ -28,7 +28,7 @@ export class DestinationStatusBuilder {
     return initialParameters(this.#options.begin)?.isHeld === true;
   }
 
-  roundDone(message: RoundDone): void {
+  recordRoundDone(message: RoundDone): void {
     this.#lastRoundReport = message;
   }
 

@@ -65,8 +65,8 @@ type Context = ActorContext<DestinationMessage>;
 export class DestinationSession {
   readonly #options: DestinationSessionOptions;
   readonly #machine: DestinationMachine;
-  readonly #shell: MigrationEffectRunner<DestinationMessage>;
-  readonly #openSide: OpenMigrationSide;
+  readonly #effectRunner: MigrationEffectRunner<DestinationMessage>;
+  readonly #migrationSide: OpenMigrationSide;
   readonly #embedderPreparation: EmbedderPreparation;
   #incoming: IncomingGuest | null = null;
   /** The VM process recovered after an agent restart, until `#incoming` takes it over. */
@@ -84,8 +84,8 @@ export class DestinationSession {
     const { migrationId, from, to, begin, link } = options;
     this.#options = options;
     this.#recoveredGuest = options.recoveredGuest;
-    this.#openSide = new OpenMigrationSide(options.recoveredGuest);
-    this.#shell = new MigrationEffectRunner(migrationId, link, options);
+    this.#migrationSide = new OpenMigrationSide(options.recoveredGuest);
+    this.#effectRunner = new MigrationEffectRunner(migrationId, link, options);
     this.#embedderPreparation = new EmbedderPreparation(options);
     const { needsPreparation } = this.#embedderPreparation;
     const machine = {
@@ -106,7 +106,7 @@ export class DestinationSession {
 
   stopped(): void {
     this.#embedderPreparation.end();
-    if (!this.#isFinished) this.#openSide.detach();
+    if (!this.#isFinished) this.#migrationSide.detach();
   }
 
   receive(message: DestinationMessage, context: Context): void {
@@ -148,7 +148,7 @@ export class DestinationSession {
   }
 
   #cancel(done: Completion<void>, context: Context): void {
-    if (!this.#machine.isUndecided) {
+    if (!this.#machine.canAbortLocally) {
       return context.effect(() => done(failed(tooLateToCancelError(this.#options.migrationId))));
     }
     this.#step({ type: 'cancel' }, context);
@@ -161,13 +161,13 @@ export class DestinationSession {
 
   #onLinkEvent(event: SessionLinkEvent, context: Context): void {
     if (event.type === 'envelope') this.#onReturnPath(event.envelope, context);
-    const input = this.#shell.translate(event);
+    const input = this.#effectRunner.inputForLinkEvent(event);
     if (input === null) return;
     if (input.type === 'message' && input.message.type === 'roundDone') {
-      this.#statusBuilder.roundDone(input.message);
-      this.#publish(null, context);
+      this.#statusBuilder.recordRoundDone(input.message);
+      this.#publishStatus(null, context);
     }
-    if (input.type === 'linkDown' && this.#statusBuilder.isHeld) this.#publish(null, context);
+    if (input.type === 'linkDown' && this.#statusBuilder.isHeld) this.#publishStatus(null, context);
     this.#step(input, context);
   }
 
@@ -186,26 +186,26 @@ export class DestinationSession {
     }
     if (!reattach) return;
     for (const piece of this.#returnPathBuffer.unacknowledgedPieces())
-      context.effect(() => this.#sendReturn(piece));
+      context.effect(() => this.#sendReturnPathPiece(piece));
   }
 
   #sendReturnBytes(data: Uint8Array): boolean {
     const piece = this.#returnPathBuffer.append(data);
-    if (piece !== null) this.#sendReturn(piece);
+    if (piece !== null) this.#sendReturnPathPiece(piece);
     return piece !== null;
   }
 
-  #sendReturn(piece: ReturnPathPiece): void {
+  #sendReturnPathPiece(piece: ReturnPathPiece): void {
     const { migrationId } = this.#options;
     const path = sessionPath(migrationId);
     const returnBytes = { migrationId, ...piece };
-    this.#shell.sendEnvelope({ from: path, to: path, returnBytes });
+    this.#effectRunner.sendEnvelope({ from: path, to: path, returnBytes });
   }
 
   #onPrepared(outcome: Outcome<IncomingGuest>, context: Context): void {
     if (outcome.ok) {
       this.#incoming = outcome.value;
-      this.#shell.incoming = outcome.value;
+      this.#effectRunner.incoming = outcome.value;
       this.#recoveredGuest = null;
     }
     this.#step({ type: 'prepared', outcome }, context);
@@ -224,11 +224,11 @@ export class DestinationSession {
   }
 
   #step(input: DestinationInput, context: Context): void {
-    if (input.type === 'stored') this.#shell.markDurable(input);
+    if (input.type === 'stored') this.#effectRunner.markDurable(input);
     const before = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
     for (const effect of effects) this.#perform(effect, context);
-    if (before !== this.#machine.phase && !this.#isFinished) this.#publish(null, context);
+    if (before !== this.#machine.phase && !this.#isFinished) this.#publishStatus(null, context);
   }
 
   #perform(effect: DestinationEffect, context: Context): void {
@@ -281,12 +281,12 @@ export class DestinationSession {
         const done = context.completion<Digests>((outcome) =>
           toInput({ type: 'digests', firstPage, outcome }),
         );
-        return context.effect(() => this.#digests(firstPage, pageCount, done));
+        return context.effect(() => this.#readPageDigests(firstPage, pageCount, done));
       }
       case 'finished':
         return this.#finish(effect.result, context);
       default:
-        return this.#shell.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInput);
     }
   }
 
@@ -303,7 +303,7 @@ export class DestinationSession {
       );
       return context.effect(() => done(failed(error)));
     }
-    context.effect(() => hypervisor.prepareIncoming(options, this.#openSide.opening(done)));
+    context.effect(() => hypervisor.prepareIncoming(options, this.#migrationSide.opening(done)));
   }
 
   /** Reopens an interrupted migration. The old receiver is closed first, to stop late writes. */
@@ -313,7 +313,7 @@ export class DestinationSession {
     const resume = (guest: Guest): void => {
       const { hypervisor } = this.#options;
       if (hypervisor === null || options === null) return done(failed(notReattachableError()));
-      const onOpened = this.#openSide.opening(done);
+      const onOpened = this.#migrationSide.opening(done);
       if (guest.resumeIncoming !== undefined) return guest.resumeIncoming(options, onOpened);
       this.#returnPathBuffer = new ReturnPathSendBuffer();
       hypervisor.prepareIncoming({ ...options, former: guest }, onOpened);
@@ -337,7 +337,7 @@ export class DestinationSession {
     const reportProcessChange = (input: DestinationInput): void => {
       if (tell(input) !== 'accepted') void onFailure(missedQemuStartError());
     };
-    const link = this.#shell.link;
+    const link = this.#effectRunner.link;
     if (link === null) return null;
     const { migrationId, transferId, epoch, verify, digestKey = null } = parameters;
     return {
@@ -387,7 +387,7 @@ export class DestinationSession {
     return deferUntilWritable((text) => this.#options.log('warning', text), done);
   }
 
-  #digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
+  #readPageDigests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     if (this.#incoming !== null) return this.#incoming.digests(firstPage, pageCount, done);
     done(
       failed(
@@ -403,13 +403,13 @@ export class DestinationSession {
   #finish(result: DestinationResult, context: Context): void {
     this.#isFinished = true;
     context.effect(() => this.#receivedGuest?.handover?.ended());
-    this.#publish(result, context);
+    this.#publishStatus(result, context);
     context.effect(() => this.#options.onFinished(succeeded(result)));
     context.stop(context.self);
   }
 
-  #publish(result: DestinationResult | null, context: Context): void {
-    const status = this.#statusBuilder.status(result, this.#shell.link !== null);
+  #publishStatus(result: DestinationResult | null, context: Context): void {
+    const status = this.#statusBuilder.status(result, this.#effectRunner.link !== null);
     context.effect(() => this.#options.publishStatus(status));
   }
 }

@@ -5,7 +5,7 @@ import type { StoredRecord } from '../../ports/storage.ts';
 import type { ConvergenceMeasure } from '../../protocols/migration/ladder.ts';
 import type { SourceInput } from '../../protocols/migration/source.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
+import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import type { ActorContext } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
 import { preflightGuestAndStorage } from './handover.ts';
@@ -16,15 +16,19 @@ import type { SourceSessionOptions } from './source-options.ts';
 /** With `isRepeat`, this is the check for the cutover of a held migration. */
 export function preflight(
   options: SourceSessionOptions,
-  isRepeat: boolean,
+  isCutoverRecheck: boolean,
   done: Completion<void>,
 ): void {
   const { guest, terms: parameters } = options;
   const { verify, disks = [], launchJson, allowPostcopy } = parameters;
   if (guest === null) return done(failed(sourceGoneError(parameters.guestName)));
   const check = (): void =>
-    preflightGuestAndStorage(guest, { verify, disks, launchJson, allowPostcopy, isRepeat }, done);
-  if (isRepeat) check();
+    preflightGuestAndStorage(
+      guest,
+      { verify, disks, launchJson, allowPostcopy, isRepeat: isCutoverRecheck },
+      done,
+    );
+  if (isCutoverRecheck) check();
   else
     forgetEarlierSwitchovers(options, (cleanupOutcome) =>
       cleanupOutcome.ok ? check() : done(cleanupOutcome),
@@ -47,7 +51,7 @@ function forgetEarlierSwitchovers(
     );
     yield* callEach(earlierRecords, ({ key }, next) => storage.remove(key, next));
   }
-  runPlainSteps(steps(), done);
+  runStepsWithoutClock(steps(), done);
 }
 
 /** The previous agent may have resumed the VM, and then failed to delete the switchover's record. */
@@ -101,7 +105,9 @@ export function checkVolumesAfterFreeze(
   done: Completion<void>,
 ): Completion<void> {
   return (frozen) =>
-    frozen.ok && volumes ? volumes.checkFrozen(to, parameters.launchJson, done) : done(frozen);
+    frozen.ok && volumes
+      ? volumes.checkVolumesAtSwitchover(to, parameters.launchJson, done)
+      : done(frozen);
 }
 
 export function unfreeze(

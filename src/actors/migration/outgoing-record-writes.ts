@@ -16,7 +16,7 @@ export class OutgoingRecordWrites {
   }
 
   /** Calls `done` once the writes begun so far have ended. */
-  afterAll(done: () => void, context: Context): void {
+  afterPendingWrites(done: () => void, context: Context): void {
     const waiters = this.#waitersByWrite.at(-1);
     if (waiters === undefined) context.effect(done);
     else waiters.push(done);

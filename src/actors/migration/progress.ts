@@ -1,12 +1,12 @@
 /** Computes the progress that users see from a transfer's counters. */
 import type { MigrationPhase } from '../../api.ts';
 import type { TransferProgress } from '../../ports/hypervisor.ts';
-import type { StorageReads } from '../../ports/transport.ts';
+import type { SharedDiskReadCounters } from '../../ports/transport.ts';
 import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
 import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
 import type { DwcpError } from '../../util/errors.ts';
 
-export type TransferCounters = TransferProgress & StorageReads;
+export type TransferCounters = TransferProgress & SharedDiskReadCounters;
 
 export const EMPTY_TRANSFER_PROGRESS: TransferProgress = {
   zeroPages: 0,

@@ -96,7 +96,7 @@ export class MigrationEffectRunner<M> {
    * Translates a link event into an input of the state machine. Null when the event does not
    * concern it.
    */
-  translate(command: SessionLinkEvent): CommonInput | null {
+  inputForLinkEvent(command: SessionLinkEvent): CommonInput | null {
     switch (command.type) {
       case 'linkUp':
         this.link = command.link;

@@ -40,7 +40,7 @@ export class SourceReport {
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
   readonly #goodputMeter = new GoodputMeter();
-  readonly #compressionGain = new CompressionRatioMeter();
+  readonly #compressionMeter = new CompressionRatioMeter();
   readonly #startedAtUs: number;
   #outgoing: OutgoingMigration | null = null;
   #transferCounters: TransferCounters = EMPTY_TRANSFER_PROGRESS;
@@ -68,9 +68,9 @@ export class SourceReport {
    * the VM runs again, on either host.
    */
   afterStep(nowUs: number): void {
-    const { stoppedAtUs, phase } = this.#machine;
-    if (stoppedAtUs === null || this.#downtimeMs !== 0 || !RESUMED_PHASES.has(phase)) return;
-    this.#downtimeMs = (nowUs - stoppedAtUs) / 1000;
+    const { vmPausedAtUs, phase } = this.#machine;
+    if (vmPausedAtUs === null || this.#downtimeMs !== 0 || !RESUMED_PHASES.has(phase)) return;
+    this.#downtimeMs = (nowUs - vmPausedAtUs) / 1000;
     const requestedUs = this.#machine.hold?.cutoverRequestedAtUs ?? null;
     if (requestedUs !== null) this.#cutoverMs = (nowUs - requestedUs) / 1000;
   }
@@ -79,12 +79,12 @@ export class SourceReport {
    * The rates from which the state machine decides whether the migration converges, after each
    * round.
    */
-  afterRound(nowUs: number): RoundRates {
+  sampleRoundRates(nowUs: number): RoundRates {
     this.sample(nowUs);
     // The bandwidth limit counts bytes on the wire. Multiplying it by the compression ratio
     // converts it to bytes of guest memory.
     const maxBytesPerSec =
-      this.#options.maxBandwidth() * this.#compressionGain.sample(this.#transferCounters);
+      this.#options.maxBandwidth() * this.#compressionMeter.sample(this.#transferCounters);
     const { dirtyBytesPerSec, referencedBytes: total = 0 } = this.#transferCounters;
     const referencedBytes = Math.max(0, total - this.#lastReferencedBytes);
     this.#lastReferencedBytes = total;
@@ -103,7 +103,7 @@ export class SourceReport {
       from,
       to,
       rounds: this.#machine.round,
-      steps: this.#machine.ladderSteps,
+      steps: this.#machine.triedConvergenceMeasures,
       postcopy: this.#machine.isPostcopy,
       totalMs: (nowUs - this.#startedAtUs) / 1000,
       stoppedMs: this.#downtimeMs,
@@ -119,7 +119,7 @@ export class SourceReport {
       referencedBytes: this.#transferCounters.referencedBytes ?? 0,
       cuts: this.#machine.cuts,
       restarts: this.#machine.restarts,
-      heldPages: this.#machine.receivedEqualPages,
+      heldPages: this.#machine.pagesAlreadyAtPeer,
       ...transportOf(bulk?.counters()),
       disks: summarizeCopiedDisks(parameters, verification, this.#transferCounters),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.dataPath ?? 'direct'),
@@ -163,7 +163,7 @@ export class SourceReport {
       totalBytes: firstRoundBytesOf(parameters),
       goodputBytesPerSec: rate,
       etaMs: estimateTimeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
-      reason: this.#machine.describeInterruption(nowUs) ?? this.#reason(),
+      reason: this.#machine.describeInterruption(nowUs) ?? this.#statusReason(),
       hold: sessionResult === null ? this.#holdStatus() : null,
       error: faultOf(mismatchError ?? error),
       receipt: sessionResult?.receipt ?? null,
@@ -189,7 +189,7 @@ export class SourceReport {
    * Returns the migration's status text. If the stopped VM is waiting for the cluster to decide its
    * owner, appends why the cluster has no leader.
    */
-  #reason(): string {
+  #statusReason(): string {
     const { reason, phase } = this.#machine;
     const problem = phase === 'outcomeUnknown' ? this.#options.ownership.group().problem : null;
     return problem === null ? reason : `${reason} (${problem})`;

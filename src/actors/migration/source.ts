@@ -16,7 +16,7 @@ import {
   SourceMachine,
   type SourceResult,
 } from '../../protocols/migration/source.ts';
-import type { FrozenCopy } from '../../protocols/ownership/claim.ts';
+import type { FrozenCopyStatus } from '../../protocols/ownership/claim.ts';
 import { assert } from '../../util/assert.ts';
 import {
   type Completion,
@@ -71,12 +71,12 @@ type Context = ActorContext<SourceMessage>;
 export class SourceSession {
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
-  readonly #shell: MigrationEffectRunner<SourceMessage>;
+  readonly #effectRunner: MigrationEffectRunner<SourceMessage>;
   /**
    * Reassembles the bytes that the destination QEMU sends back (QEMU's return path). Null while no
    * outgoing migration is open; bytes that arrive then belong to the previous attempt.
    */
-  #returnReader: ReturnPathReceiver | null = null;
+  #returnPathReceiver: ReturnPathReceiver | null = null;
   readonly #migrationSide = new OpenMigrationSide();
   readonly #report: SourceReport;
   readonly #cutovers = new PendingCutovers();
@@ -85,12 +85,12 @@ export class SourceSession {
   /** The VM's ownership history as last passed to the state machine. */
   #ownershipHistory: VmHistory | null;
   #isFinished = false;
-  #isPeerFull = false;
+  #isDestinationAtLimit = false;
 
   constructor(options: SourceSessionOptions, context: Context) {
     const { terms: parameters, from, link, isRestoredFrozen, isResumedPrecopy } = options;
     this.#options = options;
-    this.#shell = new MigrationEffectRunner(parameters.migrationId, link, options);
+    this.#effectRunner = new MigrationEffectRunner(parameters.migrationId, link, options);
     const history = options.ownership.history(parameters.guestName);
     this.#ownershipHistory = history;
     const facts = { linkIsUp: link !== null, history, isFrozenProcessGone: options.guest === null };
@@ -103,7 +103,7 @@ export class SourceSession {
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
   }
 
-  get copy(): FrozenCopy {
+  get copy(): FrozenCopyStatus {
     return this.#machine.copy;
   }
 
@@ -126,7 +126,7 @@ export class SourceSession {
       case 'sample':
         if (this.#machine.hold)
           this.#step({ type: 'clock', wallMs: this.#options.wallMs() }, context);
-        this.#publish(context);
+        this.#publishStatus(context);
         return context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, message);
       case 'linkEvent':
         return this.#onLinkEvent(message.event, context);
@@ -135,7 +135,7 @@ export class SourceSession {
       case 'outgoing':
         return this.#onOpened(message.outcome, context);
       case 'measured': {
-        const rates = this.#report.afterRound(context.nowUs());
+        const rates = this.#report.sampleRoundRates(context.nowUs());
         return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
       }
       case 'cancel':
@@ -145,7 +145,7 @@ export class SourceSession {
         return this.#step({ type: 'cutover' }, context);
       case 'limitChanged':
         this.#step({ type: 'limitChanged', bytesPerSec: message.bytesPerSec }, context);
-        return this.#recordWrites.afterAll(message.done, context);
+        return this.#recordWrites.afterPendingWrites(message.done, context);
       case 'applied':
       case 'discardCopy':
       case 'copyGone':
@@ -196,43 +196,46 @@ export class SourceSession {
       ? this.#report.receivedWarnings.receiveReport(event.envelope)
       : [])
       context.effect(() => this.#options.log('warning', warning));
-    const input = this.#shell.translate(event);
+    const input = this.#effectRunner.inputForLinkEvent(event);
     if (input?.type === 'linkUp') this.#acknowledgeReturnBytes(context);
     if (input?.type === 'message' && input.message.type === 'prepareReply') {
       const { outcome } = input.message;
-      this.#isPeerFull = !outcome.ok && outcome.error.code === 'ERR_DWCP_LIMIT';
+      this.#isDestinationAtLimit = !outcome.ok && outcome.error.code === 'ERR_DWCP_LIMIT';
     }
     if (input !== null) this.#step(input, context);
   }
 
   #onReturnBytes(piece: dwcp.IReturnBytes, context: Context): void {
     const outgoing = this.#outgoing;
-    const returnReader = this.#returnReader;
-    if (returnReader === null) return;
-    const data = returnReader.take({ offset: piece.offset ?? 0, data: piece.data ?? EMPTY_BYTES });
+    const returnPathReceiver = this.#returnPathReceiver;
+    if (returnPathReceiver === null) return;
+    const data = returnPathReceiver.take({
+      offset: piece.offset ?? 0,
+      data: piece.data ?? EMPTY_BYTES,
+    });
     if (data === null) {
       const error = returnPathGapError(this.#options.terms.guestName, this.#options.to);
       return this.#step({ type: 'outgoingFailed', error }, context);
     }
     if (data.length === 0) return;
     context.effect(() => outgoing?.writeReturn?.(data));
-    if (returnReader.takeDueAck()) this.#acknowledgeReturnBytes(context);
+    if (returnPathReceiver.takeDueAck()) this.#acknowledgeReturnBytes(context);
   }
 
   #acknowledgeReturnBytes(context: Context): void {
-    const bytes = this.#returnReader?.takenBytes ?? 0;
+    const bytes = this.#returnPathReceiver?.deliveredBytes ?? 0;
     if (bytes === 0) return;
     const { migrationId } = this.#options.terms;
     const path = sessionPath(migrationId);
     const returnTaken = { migrationId, bytes };
-    context.effect(() => this.#shell.sendEnvelope({ from: path, to: path, returnTaken }));
+    context.effect(() => this.#effectRunner.sendEnvelope({ from: path, to: path, returnTaken }));
   }
 
   #onOpened(outcome: Outcome<OutgoingMigration>, context: Context): void {
     if (outcome.ok) {
       this.#report.onOpened(outcome.value);
       this.#outgoing = outcome.value;
-      this.#returnReader = new ReturnPathReceiver();
+      this.#returnPathReceiver = new ReturnPathReceiver();
     }
     this.#step(
       { type: 'opened', outcome, handover: this.#options.guest?.handover?.steps },
@@ -241,7 +244,7 @@ export class SourceSession {
   }
 
   #step(input: SourceInput, context: Context): void {
-    if (input.type === 'stored') this.#shell.markDurable(input);
+    if (input.type === 'stored') this.#effectRunner.markDurable(input);
     if (input.type === 'stored' && input.token === 'outgoing')
       this.#onOutgoingRecordStored(input.outcome, context);
     const previousPhase = this.#machine.phase;
@@ -251,7 +254,7 @@ export class SourceSession {
     for (const effect of effects) this.#perform(effect, context);
     const isOutdatedStored = input.type === 'stored' && input.token === 'outdated';
     if ((needsImmediateStatus(previousPhase, nextPhase) || isOutdatedStored) && !this.#isFinished)
-      this.#publish(context);
+      this.#publishStatus(context);
   }
 
   #onOutgoingRecordStored(outcome: Outcome<void>, context: Context): void {
@@ -280,7 +283,9 @@ export class SourceSession {
         const { migrationId } = this.#options.terms;
         const key = outgoing?.holdKey ?? EMPTY_BYTES;
         const message = { type: 'heldRequest', firstPage, pageCount, key } as const;
-        return context.effect(() => this.#shell.sendEnvelope(encodeMessage(migrationId, message)));
+        return context.effect(() =>
+          this.#effectRunner.sendEnvelope(encodeMessage(migrationId, message)),
+        );
       }
       case 'compareReceived': {
         const compared = context.completion<number>((outcome) =>
@@ -295,7 +300,7 @@ export class SourceSession {
         return context.effect(() => preflight(this.#options, true, checked));
       }
       case 'cutoverAnswered':
-        this.#publish(context);
+        this.#publishStatus(context);
         return this.#cutovers.answer(effect.outcome, context);
       case 'help': {
         const onMeasureApplied = context.completion<void>((outcome) =>
@@ -304,7 +309,7 @@ export class SourceSession {
         const dependencies = {
           ...this.#options,
           outgoing: requireOpened(outgoing),
-          link: this.#shell.link,
+          link: this.#effectRunner.link,
         };
         return applyConvergenceMeasure(effect.help, dependencies, onMeasureApplied, context);
       }
@@ -315,8 +320,8 @@ export class SourceSession {
         return context.effect(() => requireOpened(outgoing).stopAndCopy(copied));
       }
       case 'flushStorage': {
-        const flushed = done('flushStorage');
-        return context.effect(() => this.#options.guest?.handover?.flush(flushed));
+        const onStorageFlushed = done('flushStorage');
+        return context.effect(() => this.#options.guest?.handover?.flush(onStorageFlushed));
       }
       case 'storage':
         return context.effect(() => this.#options.guest?.handover?.[effect.step]());
@@ -343,7 +348,7 @@ export class SourceSession {
       }
       case 'abortGuest': {
         const aborted = done('abortGuest');
-        this.#returnReader = null;
+        this.#returnPathReceiver = null;
         return context.effect(() => requireOpened(outgoing).abort(aborted));
       }
       case 'unfence': {
@@ -351,19 +356,21 @@ export class SourceSession {
         return context.effect(() => unfreeze(this.#options, onUnfrozen));
       }
       case 'destroySource': {
-        const destroyed = done('destroySource');
-        return context.effect(() => destroySource(this.#outgoing, this.#options, destroyed));
+        const onSourceDestroyed = done('destroySource');
+        return context.effect(() =>
+          destroySource(this.#outgoing, this.#options, onSourceDestroyed),
+        );
       }
       case 'finished':
         return this.#finish(effect.result, context);
       case 'persist':
         if (effect.token === 'outgoing') this.#recordWrites.begin();
-        return this.#shell.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInput);
       case 'forget':
         if (effect.token === 'forgetGuest' && this.#options.hasNewerVmProcess()) return;
-        return this.#shell.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInput);
       default:
-        return this.#shell.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInput);
     }
   }
 
@@ -376,7 +383,7 @@ export class SourceSession {
       this.#options.terms,
       attemptNumberOf(negotiatedOptions.endpoint),
     );
-    const link = this.#shell.link;
+    const link = this.#effectRunner.link;
     const onOpened = context.completion<OutgoingMigration>((outcome) => ({
       type: 'outgoing',
       outcome,
@@ -410,14 +417,14 @@ export class SourceSession {
     const nowUs = context.nowUs();
     this.#report.sample(nowUs);
     const { migrationId } = this.#options.terms;
-    this.#shell.link?.link.tell({ type: 'release', migrationId });
-    const bulk = this.#shell.link?.bulk;
+    this.#effectRunner.link?.link.tell({ type: 'release', migrationId });
+    const bulk = this.#effectRunner.link?.bulk;
     const receipt =
       result.type === 'moved' ? this.#report.receipt(result.verification, bulk, nowUs) : null;
-    const isPeerFull = result.type === 'stayed' && this.#willRequeue(result.error);
-    const sessionResult = { result, receipt, willRequeue: isPeerFull };
+    const willRequeue = result.type === 'stayed' && this.#willRequeue(result.error);
+    const sessionResult = { result, receipt, willRequeue: willRequeue };
     const status = this.#report.status(sessionResult, nowUs);
-    if (!isPeerFull) context.effect(() => this.#options.publish(status));
+    if (!willRequeue) context.effect(() => this.#options.publish(status));
     context.effect(() => this.#options.finished(succeeded(sessionResult)));
     context.stop(context.self);
   }
@@ -425,11 +432,11 @@ export class SourceSession {
   /** Whether the busy destination refused the migration and it will be queued again. */
   #willRequeue(error: DwcpError | null): boolean {
     const isRefusal = error?.code === 'ERR_DWCP_LIMIT';
-    return this.#isPeerFull && isRefusal && this.#options.mayWait === true;
+    return this.#isDestinationAtLimit && isRefusal && this.#options.mayWait === true;
   }
 
-  #publish(context: Context): void {
-    if (this.#willRequeue(this.#machine.failure) || this.#machine.isRecordingOutdated) return;
+  #publishStatus(context: Context): void {
+    if (this.#willRequeue(this.#machine.failure) || this.#machine.isMarkingCopyOutdated) return;
     this.#report.sample(context.nowUs());
     const status = this.#report.status(null, context.nowUs());
     context.effect(() => this.#options.publish(status));

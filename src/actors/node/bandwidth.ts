@@ -18,7 +18,7 @@ export class BandwidthTable {
   readonly #defaultBytesPerSec: number;
   readonly #limitByPeer = new Map<string, number>();
   readonly #limitByMigration = new Map<string, MigrationLimit>();
-  readonly #cpuCaps = new Map<string, number>();
+  readonly #cpuBandwidthCapByPeer = new Map<string, number>();
 
   constructor(view: NodeView, links: LinkTable, defaultBytesPerSec: number) {
     this.#view = view;
@@ -27,7 +27,7 @@ export class BandwidthTable {
   }
 
   /** Sets the bandwidth limit for a peer. It is kept across disconnections. */
-  setPeer(peer: string, bytesPerSec: number): void {
+  setPeerLimit(peer: string, bytesPerSec: number): void {
     this.#limitByPeer.set(peer, bytesPerSec);
     this.apply(peer);
   }
@@ -36,7 +36,7 @@ export class BandwidthTable {
     return [...this.#limitByMigration.values()].some((limit) => limit.peer === peer);
   }
 
-  setMigration(migrationId: string, peer: string, bytesPerSec: number): void {
+  setMigrationLimit(migrationId: string, peer: string, bytesPerSec: number): void {
     this.#limitByMigration.set(migrationId, { peer, bytesPerSec });
     this.apply(peer);
   }
@@ -48,27 +48,31 @@ export class BandwidthTable {
     this.apply(limit.peer);
   }
 
-  setCpuCap(peer: string, bytesPerSec: number): void {
-    if ((this.#cpuCaps.get(peer) ?? 0) === bytesPerSec) return;
-    this.#cpuCaps.set(peer, bytesPerSec);
+  setCpuBandwidthCap(peer: string, bytesPerSec: number): void {
+    if ((this.#cpuBandwidthCapByPeer.get(peer) ?? 0) === bytesPerSec) return;
+    this.#cpuBandwidthCapByPeer.set(peer, bytesPerSec);
     this.apply(peer);
   }
 
   /** Follows migrations that began or ceased to hold, which changes whose limits count. */
-  review(): void {
+  reapplyChangedLimits(): void {
     for (const { peer } of this.#limitByMigration.values()) {
-      if (this.#effective(peer) !== this.#view.bandwidthLimitByPeer.get(peer)) this.apply(peer);
+      if (this.#effectiveLimit(peer) !== this.#view.bandwidthLimitByPeer.get(peer))
+        this.apply(peer);
     }
   }
 
   apply(peer: string): void {
-    const bytesPerSec = this.#effective(peer);
+    const bytesPerSec = this.#effectiveLimit(peer);
     this.#view.bandwidthLimitByPeer.set(peer, bytesPerSec);
-    const operatorsBytesPerSec = this.#operatorsLimit(peer);
-    this.#links.setMaxBandwidth(peer, { bytesPerSec, configuredBytesPerSec: operatorsBytesPerSec });
+    const configuredBytesPerSec = this.#configuredLimit(peer);
+    this.#links.setMaxBandwidth(peer, {
+      bytesPerSec,
+      configuredBytesPerSec: configuredBytesPerSec,
+    });
   }
 
-  #operatorsLimit(peer: string): number {
+  #configuredLimit(peer: string): number {
     const limits = [this.#limitByPeer.get(peer) ?? this.#defaultBytesPerSec];
     const migrationsOnLink = [...this.#limitByMigration].filter(([, limit]) => limit.peer === peer);
     // The low limit of a held migration must not slow down the others for hours.
@@ -78,8 +82,8 @@ export class BandwidthTable {
     return limits.reduce(lowestLimit);
   }
 
-  #effective(peer: string): number {
-    return lowestLimit(this.#operatorsLimit(peer), this.#cpuCaps.get(peer) ?? 0);
+  #effectiveLimit(peer: string): number {
+    return lowestLimit(this.#configuredLimit(peer), this.#cpuBandwidthCapByPeer.get(peer) ?? 0);
   }
 }
 

@@ -38,7 +38,7 @@ export class LinkGovernor {
     this.#scheduleTick(context);
   }
 
-  govern(context: NodeContext): void {
+  updateBandwidthCaps(context: NodeContext): void {
     const usedUs = this.#budget.usedUs();
     const sent = [...this.#links].map(([peer, bulk]) => {
       const total = bulk.counters().wireBytesSent;
@@ -48,34 +48,34 @@ export class LinkGovernor {
       return { peer, bytes: total >= before ? total - before : total };
     });
     const sentBytes = sent.reduce((sum, each) => sum + each.bytes, 0);
-    const cap = this.#governor.step({
+    const capBytesPerSec = this.#governor.step({
       elapsedUs: context.nowUs() - this.#sampledAtUs,
       cpuUs: usedUs - this.#lastCpuUs,
       sentBytes,
     });
     this.#lastCpuUs = usedUs;
     this.#sampledAtUs = context.nowUs();
-    if (cap > 0) this.#divideBandwidth(cap, sent);
+    if (capBytesPerSec > 0) this.#divideBandwidth(capBytesPerSec, sent);
     this.#scheduleTick(context);
   }
 
   /**
-   * Divides the total bandwidth `cap` equally among the links that are sending. An idle link gets
-   * the share that it would have if it began to send.
+   * Divides the total bandwidth `capBytesPerSec` equally among the links that are sending. An idle
+   * link gets the share that it would have if it began to send.
    */
   #divideBandwidth(
-    cap: number,
+    capBytesPerSec: number,
     sent: readonly { readonly peer: string; readonly bytes: number }[],
   ): void {
     const busyLinkCount = sent.filter(({ bytes }) => bytes > 0).length;
     for (const { peer, bytes } of sent) {
-      const share = Math.round(cap / (bytes > 0 ? busyLinkCount : busyLinkCount + 1));
+      const share = Math.round(capBytesPerSec / (bytes > 0 ? busyLinkCount : busyLinkCount + 1));
       const current = this.#bandwidthCapByPeer.get(peer) ?? 0;
       // Changing the rate empties the link's token bucket, so small corrections are not worth
       // making.
       if (Math.abs(share - current) <= current * CAP_CHANGE_RATIO_MIN) continue;
       this.#bandwidthCapByPeer.set(peer, share);
-      this.#bandwidth.setCpuCap(peer, share);
+      this.#bandwidth.setCpuBandwidthCap(peer, share);
     }
   }
 

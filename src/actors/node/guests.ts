@@ -39,7 +39,7 @@ export class GuestTable {
   readonly #proposeUntilApplied: ProposeUntilApplied;
   readonly #runReports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
-  readonly #pendingPolls = new WeakMap<Guest, number>();
+  readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
   #lastPollAtUs = -FULL_POLL_INTERVAL_US;
 
   constructor(options: NodeActorOptions, proposeUntilApplied: ProposeUntilApplied) {
@@ -77,7 +77,7 @@ export class GuestTable {
    * Reports the VM's current disk images to the replicated log, and calls `next` once the log has
    * answered or the report has timed out.
    */
-  afterReport(name: string, next: () => void, context: NodeContext): void {
+  flushImageReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed && shouldReportImages(managed, this.#options.view))
       this.#runReports.flush(managed, next, context);
@@ -118,8 +118,8 @@ export class GuestTable {
   #onRecorded({ guest, outcome, done }: GuestRecorded, context: NodeContext): void {
     const { name } = guest.reference;
     if (outcome.ok) {
-      this.#protect(guest, context);
-      return this.afterReport(name, () => done(succeeded(name)), context);
+      this.#protectFromOrphanCleanup(guest, context);
+      return this.flushImageReport(name, () => done(succeeded(name)), context);
     }
     this.forget(name);
     context.effect(() => {
@@ -186,7 +186,7 @@ export class GuestTable {
    * is answered.
    */
   manage(guest: Guest, epoch: number, context: NodeContext, state: GuestState = 'running'): void {
-    this.#protect(guest, context);
+    this.#protectFromOrphanCleanup(guest, context);
     this.#track(guest, epoch, state, context);
   }
 
@@ -194,20 +194,26 @@ export class GuestTable {
    * Marks the VM so that the startup cleanup of orphaned processes never kills it, even if its
    * record is missing because the data directory was emptied or restored from a backup.
    */
-  #protect({ reference }: Guest, context: NodeContext): void {
+  #protectFromOrphanCleanup({ reference }: Guest, context: NodeContext): void {
     context.effect(() => this.#options.hypervisors.get(reference.kind)?.protect?.(reference));
   }
 
   #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     const { name } = guest.reference;
     this.#options.view.machineFactsByVm.set(name, guest.description.machine);
-    const idle = { migrationId: null, hasExited: false, needsResume: false };
+    const initialFields = { migrationId: null, hasExited: false, needsResume: false };
     if (this.#guests.size === 0) this.#pollLater(context);
     const offsetUs = freePollOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
-    this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, pollOffsetUs: offsetUs, ...idle });
+    this.#guests.set(name, {
+      guest,
+      epoch,
+      recordedEpoch: epoch,
+      pollOffsetUs: offsetUs,
+      ...initialFields,
+    });
     context.effect(() => this.#options.offRecords.drop(name));
-    const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
-    context.effect(() => guest.onExit(() => void exited(null)));
+    const notifyExited = context.listener<null>(() => ({ type: 'guestExited', guest }));
+    context.effect(() => guest.onExit(() => void notifyExited(null)));
     this.#onStateObserved(guest, state, null);
     this.#pollState(guest, context);
   }
@@ -224,9 +230,9 @@ export class GuestTable {
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
   forget(name: string): void {
     this.#guests.delete(name);
-    this.#options.view.hideGuest(name);
+    this.#options.view.removeGuest(name);
     this.#options.view.machineFactsByVm.delete(name);
-    this.#options.view.endedInMigration.delete(name);
+    this.#options.view.vmsExitedInMigration.delete(name);
   }
 
   /**
@@ -280,7 +286,7 @@ export class GuestTable {
   }
 
   /** Kills the local copy of a VM that this host no longer owns according to the log. */
-  disown(name: string, context: NodeContext, done: () => void = () => {}): void {
+  killUnownedCopy(name: string, context: NodeContext, done: () => void = () => {}): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
     const { guest } = managed;
@@ -308,7 +314,7 @@ export class GuestTable {
 
   #isUnchanged(managed: ManagedGuest): boolean {
     const { guest } = managed;
-    if (!guest.isUnchanged || this.#pendingPolls.get(guest)) return false;
+    if (!guest.isUnchanged || this.#pendingPollCountByGuest.get(guest)) return false;
     return isStatusCurrent(managed, this.#options.view);
   }
 
@@ -327,14 +333,14 @@ export class GuestTable {
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
-    this.#options.view.hideGuest(name);
+    this.#options.view.removeGuest(name);
     // If the VM is migrating, only note that its process is gone. The `onMigrationFailed` method cleans up
     // later if the migration fails.
     managed.hasExited = true;
-    if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);
+    if (managed.migrationId !== null) return void this.#options.view.vmsExitedInMigration.add(name);
     this.forget(name);
     const isHostShutdown = this.#options.view.shutdownStage !== null && !managed.isStopping;
-    if (isHostShutdown) return this.#endedWithHost(name, managed.epoch, context);
+    if (isHostShutdown) return this.#onEndedByHostShutdown(name, managed.epoch, context);
     context.effect(() => reportExit(managed, this.#options));
     this.ended(name, managed.epoch, context);
   }
@@ -343,7 +349,7 @@ export class GuestTable {
    * A VM that can fail over stays registered, so that fencing restarts it if this host does not
    * return. Otherwise the next agent finds its off note, and unregisters it.
    */
-  #endedWithHost(name: string, epoch: number, context: NodeContext): void {
+  #onEndedByHostShutdown(name: string, epoch: number, context: NodeContext): void {
     const { endReports, view, offRecords, storage, log } = this.#options;
     log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
     endReports?.add(name, epoch, 'hostDown');
@@ -374,10 +380,13 @@ export class GuestTable {
 
   #pollState(guest: Guest, context: NodeContext): void {
     const addPendingPolls = (delta: number): void =>
-      void this.#pendingPolls.set(guest, (this.#pendingPolls.get(guest) ?? 0) + delta);
-    if (this.#pendingPolls.get(guest) === PENDING_POLLS_MAX) return;
+      void this.#pendingPollCountByGuest.set(
+        guest,
+        (this.#pendingPollCountByGuest.get(guest) ?? 0) + delta,
+      );
+    if (this.#pendingPollCountByGuest.get(guest) === PENDING_POLLS_MAX) return;
     addPendingPolls(1);
-    const observed = context.listener<{
+    const notifyStateObserved = context.listener<{
       readonly state: GuestState;
       readonly workload: WorkloadReport | null;
     }>((observation) => ({ type: 'observed', guest, ...observation }));
@@ -386,7 +395,10 @@ export class GuestTable {
         addPendingPolls(-1);
         if (!state.ok) return;
         guest.workload((workload) => {
-          observed({ state: state.value, workload: workload.ok ? workload.value : null });
+          notifyStateObserved({
+            state: state.value,
+            workload: workload.ok ? workload.value : null,
+          });
         });
       }),
     );
@@ -398,6 +410,6 @@ export class GuestTable {
     if (managed?.guest !== guest) return;
     const { view } = this.#options;
     if (guest.needs !== undefined) view.needsByVm.set(name, guest.needs);
-    view.showGuest(statusOf(managed, state, workload, view));
+    view.setGuestStatus(statusOf(managed, state, workload, view));
   }
 }

@@ -21,7 +21,7 @@ export class LinkTable {
     return this.#links.get(peer) ?? null;
   }
 
-  up(report: LinkReport & { type: 'linkUp' }): SessionLink {
+  onLinkUp(report: LinkReport & { type: 'linkUp' }): SessionLink {
     const { peer, bulk, link, peerRestarted } = report;
     const entry: SessionLink = { link, bulk };
     this.#links.set(peer, entry);
@@ -31,7 +31,7 @@ export class LinkTable {
     return entry;
   }
 
-  down(peer: string, error: DwcpError): void {
+  onLinkDown(peer: string, error: DwcpError): void {
     this.#links.delete(peer);
     this.#view.links.delete(peer);
     this.#view.linkProblemByPeer.set(peer, error);
@@ -49,13 +49,15 @@ export class LinkTable {
     this.#links.get(peer)?.link.tell({ type: 'send', envelope });
   }
 
-  /** In a large cluster the link may not exist yet. It is then told by `announce`. */
-  willSend(peer: string, bytes: number): void {
+  /**
+   * In a large cluster the link may not exist yet. It is then told by `sendPendingTransferSize`.
+   */
+  announceTransferSize(peer: string, bytes: number): void {
     this.#unannouncedBytesByPeer.set(peer, bytes);
-    this.announce(peer);
+    this.sendPendingTransferSize(peer);
   }
 
-  announce(peer: string): void {
+  sendPendingTransferSize(peer: string): void {
     const [bytes, link] = [this.#unannouncedBytesByPeer.get(peer), this.#links.get(peer)?.link];
     if (bytes === undefined || link === undefined) return;
     this.#unannouncedBytesByPeer.delete(peer);

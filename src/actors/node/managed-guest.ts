@@ -34,12 +34,12 @@ export interface ManagedGuest {
 const VMS_PER_POLL_TICK = 7;
 
 /** The first beat that has room for another VM. Offsets beyond a check's period wrap around. */
-export function freePollOffsetUs(guests: Iterable<ManagedGuest>, beatUs: number): number {
+export function freePollOffsetUs(guests: Iterable<ManagedGuest>, tickIntervalUs: number): number {
   const counts = new Map<number, number>();
   for (const { pollOffsetUs } of guests)
     counts.set(pollOffsetUs, (counts.get(pollOffsetUs) ?? 0) + 1);
   let offsetUs = 0;
-  while (counts.get(offsetUs) === VMS_PER_POLL_TICK) offsetUs += beatUs;
+  while (counts.get(offsetUs) === VMS_PER_POLL_TICK) offsetUs += tickIntervalUs;
   return offsetUs;
 }
 

@@ -47,7 +47,7 @@ export class NodeState {
   readonly #guests: GuestTable;
   readonly #links: LinkTable;
   readonly #sessions: SessionTable;
-  readonly #operations: OperatorCommands;
+  readonly #operatorCommands: OperatorCommands;
   readonly #heldMigrations: HeldMigrations;
   readonly #claims: Claims;
   readonly #queue: MigrationQueue;
@@ -82,11 +82,11 @@ export class NodeState {
       admission,
       sessions,
       isOwnershipUnsettled: (guestName) => this.#ownership.isUnsettled(guestName),
-      begin: (command, callerContext) => this.#operations.begin(command, callerContext),
+      begin: (command, callerContext) => this.#operatorCommands.begin(command, callerContext),
     });
     this.#queue = queue;
     this.#heldMigrations = new HeldMigrations(options.id, sessions, queue);
-    this.#operations = new OperatorCommands({
+    this.#operatorCommands = new OperatorCommands({
       options,
       queue,
       guests,
@@ -118,16 +118,16 @@ export class NodeState {
     switch (message.type) {
       case 'linkUp': {
         const { peer, peerRestarted } = message;
-        const link = this.#links.up(message);
+        const link = this.#links.onLinkUp(message);
         this.#bandwidth.apply(peer);
         this.#linkModes.apply(peer);
-        this.#links.announce(peer);
-        return this.#sessions.tellPeers(peer, { type: 'linkUp', link, peerRestarted });
+        this.#links.sendPendingTransferSize(peer);
+        return this.#sessions.tellSessionsWithPeer(peer, { type: 'linkUp', link, peerRestarted });
       }
       case 'linkDown': {
         const { peer, error, isRefusal = false } = message;
-        this.#links.down(peer, error);
-        return this.#sessions.tellPeers(peer, { type: 'linkDown', error, isRefusal });
+        this.#links.onLinkDown(peer, error);
+        return this.#sessions.tellSessionsWithPeer(peer, { type: 'linkDown', error, isRefusal });
       }
       case 'linkTrouble':
         this.#links.setProblem(message.peer, message.error);
@@ -149,19 +149,19 @@ export class NodeState {
         return waiting === null ? undefined : this.#migrate(waiting, context);
       }
       case 'confirmAgain':
-        return this.#ownership.confirm(message.guest, context);
+        return this.#ownership.requestOwnerConfirmation(message.guest, context);
       case 'adopt':
         return this.#adopt(message, context);
       case 'migrate':
         return this.#migrate(message, context);
       case 'described':
-        return this.#operations.migrate(message, context);
+        return this.#operatorCommands.migrate(message, context);
       case 'dryRun':
         return this.#dryRuns.receive(message, context);
       case 'incomingChecked':
         return this.#inbox.checked(message, context);
       case 'cancel':
-        return this.#operations.cancel(message, context);
+        return this.#operatorCommands.cancel(message, context);
       case 'cutover':
         return this.#heldMigrations.cutover(message.migrationId, message.done, context);
       case 'dropCopies':
@@ -177,43 +177,47 @@ export class NodeState {
       case 'modeStored':
         return this.#linkModes.receive(message, context);
       case 'setMaxBandwidth':
-        return this.#bandwidth.setPeer(message.peer, message.bytesPerSec);
+        return this.#bandwidth.setPeerLimit(message.peer, message.bytesPerSec);
       case 'setMigrationBandwidth': {
         const { migrationId, bytesPerSec, done } = message;
-        return this.#operations.limit(migrationId, bytesPerSec, done, context);
+        return this.#operatorCommands.limit(migrationId, bytesPerSec, done, context);
       }
       case 'searchAgain':
         return this.#unresponsiveSearch.search(message.unresponsive, context);
       case 'searched':
         return this.#onSearchResult(message, context);
       case 'govern':
-        return this.#governor?.govern(context);
+        return this.#governor?.updateBandwidthCaps(context);
       case 'received':
         return this.#guests.received(message.guest, message.epoch, message.state, context);
       case 'removed':
         return this.#ownership.removed(message.allowedVms ?? [], message.done, context);
       case 'stopGuest':
       case 'release': {
-        const reported = context.completion<void>(() => ({ type: 'reported', command: message }));
-        return this.#guests.afterReport(
+        const onImagesReported = context.completion<void>(() => ({
+          type: 'reported',
+          command: message,
+        }));
+        return this.#guests.flushImageReport(
           message.guestName,
-          () => reported(succeeded(undefined)),
+          () => onImagesReported(succeeded(undefined)),
           context,
         );
       }
       case 'reported': {
         const { command } = message;
         const { guestName, done } = command;
-        if (command.type === 'release') return this.#operations.release(guestName, done, context);
-        if (this.#heldMigrations.postponesStop(message, context)) return;
-        return this.#operations.stopGuest(command, context);
+        if (command.type === 'release')
+          return this.#operatorCommands.release(guestName, done, context);
+        if (this.#heldMigrations.postponeStopIfHeld(message, context)) return;
+        return this.#operatorCommands.stopGuest(command, context);
       }
       case 'resumeGuest':
-        return this.#operations.resumeGuest(message.guestName, context);
+        return this.#operatorCommands.resumeGuest(message.guestName, context);
       case 'guestExited':
         this.#guests.receive(message, context);
         this.#claims.guestExited(message.guest.reference.name);
-        return this.#operations.cancelIfExited(message.guest.reference.name);
+        return this.#operatorCommands.cancelIfExited(message.guest.reference.name);
       case 'guestRecorded':
       case 'released':
       case 'recordRemoved':
@@ -224,9 +228,9 @@ export class NodeState {
       case 'flushLate':
         return this.#guests.receive(message, context);
       case 'poll':
-        this.#options.view.showLeader(this.#options.ownership.group());
+        this.#options.view.setLeader(this.#options.ownership.group());
         this.#queue.advance(context);
-        this.#bandwidth.review();
+        this.#bandwidth.reapplyChangedLimits();
         return this.#guests.receive(message, context);
       case 'sourceFinished':
         return this.#sourceFinished(message, context);
@@ -259,8 +263,8 @@ export class NodeState {
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     // Report the VM's disk images to the log before migrating. A recent snapshot may have changed
     // them, and the destination might die before it can report them itself.
-    this.#guests.afterReport(command.guestName, () => {}, context);
-    if (!this.#ownership.postpones(command)) this.#queue.take(command, context);
+    this.#guests.flushImageReport(command.guestName, () => {}, context);
+    if (!this.#ownership.postponeIfUnconfirmed(command)) this.#queue.take(command, context);
   }
 
   #sessionEnded(migrationId: string, context: NodeContext): void {
@@ -269,7 +273,7 @@ export class NodeState {
     this.#bandwidth.forget(migrationId);
     this.#sessions.ended(migrationId);
     const isWaiting = this.#queue.sessionEnded(baseMigrationId, peer, context);
-    if (!isWaiting) this.#options.view.complete(baseMigrationId);
+    if (!isWaiting) this.#options.view.completeMigrationProgress(baseMigrationId);
   }
 
   #sourceFinished(report: NodeMessage & { type: 'sourceFinished' }, context: NodeContext): void {
@@ -285,8 +289,8 @@ export class NodeState {
     if (managed === undefined) return;
     // A migration that was interrupted by an agent crash may have left the VM paused. Ask the log
     // who owns the VM; it is resumed only if this host still does.
-    const mayBePaused = session.isResumed || managed.needsResume;
-    if (mayBePaused) this.#ownership.confirm(managed.guest, context);
+    const mayBePaused = session.isResumedPrecopy || managed.needsResume;
+    if (mayBePaused) this.#ownership.requestOwnerConfirmation(managed.guest, context);
   }
 
   /** Reports a fault if an incoming VM's process failed, because an operator may have to act. */
@@ -321,7 +325,7 @@ export class NodeState {
     this.#queue.restore(recovery.waiting, context);
     for (const { guest } of recovery.guests) {
       const managed = this.#guests.get(guest.reference.name);
-      if (managed?.migrationId === null) this.#ownership.confirm(guest, context);
+      if (managed?.migrationId === null) this.#ownership.requestOwnerConfirmation(guest, context);
     }
   }
 
@@ -342,7 +346,7 @@ export class NodeState {
     }
     if (freezeRecord !== null)
       this.#settleFrozenMigration({ record: freezeRecord, guest }, context);
-    else if (guest !== null) this.#ownership.confirm(guest, context);
+    else if (guest !== null) this.#ownership.requestOwnerConfirmation(guest, context);
   }
 
   /**
@@ -387,7 +391,7 @@ export class NodeState {
   #reattachOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
     const { maxBandwidth } = record.asked ?? record;
     const limit = maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
-    this.#bandwidth.setMigration(record.terms.migrationId, record.to, limit);
+    this.#bandwidth.setMigrationLimit(record.terms.migrationId, record.to, limit);
     this.#sessions.spawnSource({ ...record, guest, isResumedPrecopy: true }, context);
   }
 

@@ -55,9 +55,9 @@ export class OperatorCommands {
         context,
         mayUseDirectPath,
       );
-    this.#dependencies.queue.settle(
+    this.#dependencies.queue.removeAndFail(
       migrationId,
-      this.#dependencies.admission.notManaged(guestName),
+      this.#dependencies.admission.notManagedError(guestName),
       context,
     );
   }
@@ -78,10 +78,14 @@ export class OperatorCommands {
     const refusal = admission.refusalToSend(guestName, to);
     const managed = guests.get(guestName);
     if (managed === undefined || refusal !== null) {
-      return queue.settle(migrationId, refusal ?? admission.notManaged(guestName), context);
+      return queue.removeAndFail(
+        migrationId,
+        refusal ?? admission.notManagedError(guestName),
+        context,
+      );
     }
     const { guest, epoch } = managed;
-    if (!described.ok) return queue.settle(migrationId, described.error, context);
+    if (!described.ok) return queue.removeAndFail(migrationId, described.error, context);
     const name = { migrationId: attempt.id, transferId: command.transferId, epoch: epoch + 1 };
     const builtParameters = buildMigrationParameters(
       name,
@@ -89,10 +93,17 @@ export class OperatorCommands {
       options,
       this.#dependencies.options,
     );
-    if (!builtParameters.ok) return queue.settle(migrationId, builtParameters.error, context);
-    const holdRefusal = tooManyHoldsError(builtParameters.value, to, sessions.heldTransfersTo(to));
-    if (holdRefusal !== null) return queue.settle(migrationId, holdRefusal, context);
-    if (queue.waitsForLink(migrationId, countTransfers(builtParameters.value, 'source'), context))
+    if (!builtParameters.ok)
+      return queue.removeAndFail(migrationId, builtParameters.error, context);
+    const holdRefusal = tooManyHoldsError(
+      builtParameters.value,
+      to,
+      sessions.heldTransferCountTo(to),
+    );
+    if (holdRefusal !== null) return queue.removeAndFail(migrationId, holdRefusal, context);
+    if (
+      queue.requeueIfLinkFull(migrationId, countTransfers(builtParameters.value, 'source'), context)
+    )
       return;
     const parameters = {
       ...builtParameters.value,
@@ -100,8 +111,12 @@ export class OperatorCommands {
     };
     // Beside another migration, a probe of the network would measure only its own share.
     const isAloneOnLink = !bandwidth.hasMigrationTo(to);
-    bandwidth.setMigration(parameters.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
-    if (isAloneOnLink) links.willSend(to, firstRoundBytesOf(parameters));
+    bandwidth.setMigrationLimit(
+      parameters.migrationId,
+      to,
+      options.maxBandwidth ?? migrationBandwidth,
+    );
+    if (isAloneOnLink) links.announceTransferSize(to, firstRoundBytesOf(parameters));
     const { reference } = guest;
     const { flags } = this.#dependencies.options.view;
     const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');
@@ -122,7 +137,7 @@ export class OperatorCommands {
   }
 
   #refuseUnmanaged(name: string, done: Completion<never>, context: NodeContext): void {
-    const error = this.#dependencies.admission.notManaged(name);
+    const error = this.#dependencies.admission.notManagedError(name);
     context.effect(() => done(failed(error)));
   }
 
@@ -132,7 +147,8 @@ export class OperatorCommands {
   ): void {
     const managed = this.#dependencies.guests.get(guestName);
     if (managed === undefined) return this.#refuseUnmanaged(guestName, done, context);
-    const isAborted = this.#dependencies.sessions.sourceOf(guestName)?.holdStage?.() === 'aborting';
+    const isAborted =
+      this.#dependencies.sessions.sourceSessionOf(guestName)?.holdStage?.() === 'aborting';
     const { guest, epoch, migrationId } = managed;
     if (migrationId !== null && !isAborted) {
       const refusal = inMigrationError(`stop "${guestName}"`, migrationId);
@@ -166,7 +182,7 @@ export class OperatorCommands {
     const { guests, sessions } = this.#dependencies;
     if (!guests.get(name)?.hasExited) return;
     const reason = sourceGoneError(name);
-    sessions.sourceOf(name)?.ref.tell({ type: 'cancel', reason, done: () => {} });
+    sessions.sourceSessionOf(name)?.ref.tell({ type: 'cancel', reason, done: () => {} });
   }
 
   resumeGuest(name: string, context: NodeContext): void {
@@ -216,7 +232,7 @@ export class OperatorCommands {
       const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, { hint });
       return context.effect(() => done(failed(error)));
     }
-    this.#dependencies.bandwidth.setMigration(session.migrationId, session.peer, bytesPerSec);
+    this.#dependencies.bandwidth.setMigrationLimit(session.migrationId, session.peer, bytesPerSec);
     if (session.ref.tell({ type: 'limitChanged', bytesPerSec, done: onStored }) !== 'accepted')
       context.effect(onStored);
   }

@@ -27,7 +27,7 @@ import type {
 import type { SessionTable } from './migrations/sessions.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { killUnresponsive } from './search.ts';
-import { unloggedKey } from './upgrade.ts';
+import { predatesLogRecordKey } from './upgrade.ts';
 
 /** The delay before a command that the replicated log refused is proposed again. */
 const PROPOSAL_RETRY_DELAY_US = 1_000_000;
@@ -53,7 +53,7 @@ export class NodeOwnership {
    */
   readonly #postponedMigrations = new Map<string, MigrateCommand>();
   /** VMs that were started before dwcp had a replicated log, and are not registered in it yet. */
-  readonly #unloggedVmNames: Set<string>;
+  readonly #vmsPredatingLog: Set<string>;
   /** VMs from before this agent started, until the log has confirmed them. */
   readonly #unconfirmedRecoveredVms: Set<string>;
 
@@ -66,7 +66,7 @@ export class NodeOwnership {
     this.#options = options;
     this.#guests = guests;
     this.#sessions = sessions;
-    this.#unloggedVmNames = new Set(options.recovery.unlogged);
+    this.#vmsPredatingLog = new Set(options.recovery.vmsPredatingLog);
     const { guests: recoveredGuests, unresponsive } = options.recovery;
     this.#unconfirmedRecoveredVms = new Set(
       [...recoveredGuests.map(({ guest }) => guest), ...unresponsive].map(
@@ -112,7 +112,7 @@ export class NodeOwnership {
    * If the replicated log has yet to confirm the VM's owner, postpones the migration and returns
    * true. {@link takeWaitingMigration} returns the request once the log has answered.
    */
-  postpones(command: MigrateCommand): boolean {
+  postponeIfUnconfirmed(command: MigrateCommand): boolean {
     const { guestName } = command;
     if (!this.#isQueryPending(guestName) || this.#postponedMigrations.has(guestName)) return false;
     // Without a leader the ownership query would never be answered. Do not postpone the migration
@@ -154,7 +154,7 @@ export class NodeOwnership {
     const command = this.#pendingCommands.get(key);
     this.#pendingCommands.delete(key);
     if (command?.type !== 'unregister') return;
-    context.effect(() => this.#options.offRecords.unregistered(command.vm, command.epoch));
+    context.effect(() => this.#options.offRecords.onVmUnregistered(command.vm, command.epoch));
   }
 
   /** Retries the pending commands. This is safe because they are idempotent. */
@@ -172,9 +172,9 @@ export class NodeOwnership {
       // epochs only grow and this notification may be outdated.
       if (managed !== undefined) managed.epoch = Math.max(managed.epoch, now.epoch);
       this.#abortOrphanedMigration(now, context);
-      return this.#giveUpBadName(now, context);
+      return this.#unregisterIfNameInvalid(now, context);
     }
-    if (managed?.migrationId === null) this.confirm(managed.guest, context);
+    if (managed?.migrationId === null) this.requestOwnerConfirmation(managed.guest, context);
   }
 
   /**
@@ -186,7 +186,7 @@ export class NodeOwnership {
   }
 
   /** Asks the log who owns the guest. The guest is left untouched until the answer is applied. */
-  confirm(guest: Guest, context: NodeContext): void {
+  requestOwnerConfirmation(guest: Guest, context: NodeContext): void {
     if (this.#queriedGuests.has(guest)) return;
     this.#queriedGuests.add(guest);
     // Query the owner by proposing an `unregister` with epoch 0: no VM has that epoch, so it
@@ -218,7 +218,7 @@ export class NodeOwnership {
     if (vm === null && (isRegistration || !outcome.value.ok)) return;
     const isFromOtherCluster =
       this.#unconfirmedRecoveredVms.has(name) && this.#options.hasChangedCluster?.() === true;
-    const copy = { host, epoch: managed.epoch, isUnlogged: this.#unloggedVmNames.has(name) };
+    const copy = { host, epoch: managed.epoch, isUnlogged: this.#vmsPredatingLog.has(name) };
     const history = ownership.history(name);
     const lastEpoch = history?.lastEpoch ?? ownership.highestRetiredEpoch();
     switch (
@@ -235,7 +235,7 @@ export class NodeOwnership {
         return reportFault(this.#options, duplicateVmNameError(name, vm?.owner ?? ''));
       case 'kill':
         reportFault(this.#options, supersededError(name, vm));
-        return this.#guests.disown(name, context);
+        return this.#guests.killUnownedCopy(name, context);
     }
   }
 
@@ -248,7 +248,7 @@ export class NodeOwnership {
   removed(vmsToKeep: readonly string[], done: () => void, context: NodeContext): void {
     const { id, view, recovery, hypervisors } = this.#options;
     const mustKill = (name: string): boolean =>
-      !vmsToKeep.includes(name) && !this.#unloggedVmNames.has(name);
+      !vmsToKeep.includes(name) && !this.#vmsPredatingLog.has(name);
     const names = [...view.guests.values()]
       .filter(({ state }) => state !== 'fenced' && state !== 'outcomeUnknown')
       .map(({ name }) => name)
@@ -266,7 +266,7 @@ export class NodeOwnership {
     };
     for (const name of names) {
       reportFault(this.#options, killedByRemovalError(id, name));
-      this.#guests.disown(name, context, onVmKilled);
+      this.#guests.killUnownedCopy(name, context, onVmKilled);
     }
     for (const reference of unresponsive) {
       reportFault(this.#options, killedByRemovalError(id, reference.name));
@@ -299,10 +299,10 @@ export class NodeOwnership {
   }
 
   #markRegistered(name: string, context: NodeContext): void {
-    if (!this.#unloggedVmNames.delete(name)) return;
+    if (!this.#vmsPredatingLog.delete(name)) return;
     const { log, storage } = this.#options;
     log({ guest: name }, 'registered a VM from an earlier release in the replicated log');
-    context.effect(() => storage.remove(unloggedKey(name), () => {}));
+    context.effect(() => storage.remove(predatesLogRecordKey(name), () => {}));
   }
 
   /**
@@ -322,7 +322,7 @@ export class NodeOwnership {
    * Unregisters an invalid VM name, which earlier releases registered before refusing it. No VM
    * ever ran under such a name.
    */
-  #giveUpBadName({ vm, epoch }: VmOwnership, context: NodeContext): void {
+  #unregisterIfNameInvalid({ vm, epoch }: VmOwnership, context: NodeContext): void {
     if (guestName.read(vm) !== null) return;
     this.proposeUntilApplied({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
   }

@@ -14,7 +14,7 @@ import type {
 } from '../../protocols/migration/types.ts';
 import type { VmOffRecord } from '../../protocols/ownership/custody.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
-import { call, runPlainSteps, type Steps, tryCall } from '../../util/steps.ts';
+import { call, runStepsWithoutClock, type Steps, tryCall } from '../../util/steps.ts';
 import {
   decodeArrival,
   decodeFreezeRecord,
@@ -57,7 +57,7 @@ export interface Recovery {
    * VMs that were started by an old dwcp release that had no replicated log, and so are not
    * registered in it yet.
    */
-  readonly unlogged: ReadonlySet<string>;
+  readonly vmsPredatingLog: ReadonlySet<string>;
   readonly faults: readonly DwcpError[];
 }
 
@@ -77,14 +77,14 @@ export function recover(
   function* steps(): Steps<Recovery> {
     return yield* new RecoveryRun(storage, hypervisors, yield* readRecords(storage), ends).run();
   }
-  runPlainSteps(steps(), done);
+  runStepsWithoutClock(steps(), done);
 }
 
 interface RecoveryRecords {
   readonly frozenMigrations: readonly FreezeRecord[];
   readonly arrivals: readonly ArrivalRecord[];
   readonly guests: readonly ReturnType<typeof decodeGuestRecord>[];
-  readonly unlogged: readonly ReturnType<typeof decodeGuestRecord>[];
+  readonly guestsPredatingLog: readonly ReturnType<typeof decodeGuestRecord>[];
   readonly incoming: readonly IncomingRecord[];
   readonly outgoing: readonly OutgoingRecord[];
   readonly waiting: readonly QueuedMigrationRecord[];
@@ -98,7 +98,7 @@ function* readRecords(storage: Storage): Steps<RecoveryRecords> {
     frozenMigrations: (yield* list('fence')).map(decodeFreezeRecord),
     arrivals: (yield* list('arrival')).map(decodeArrival),
     guests: (yield* list('guest')).map(decodeGuestRecord),
-    unlogged: (yield* list('unlogged')).map(decodeGuestRecord),
+    guestsPredatingLog: (yield* list('unlogged')).map(decodeGuestRecord),
     incoming: (yield* list('incoming')).map(decodeIncoming),
     outgoing: (yield* list('outgoing')).map(decodeOutgoing),
     waiting: (yield* list('waiting')).map(decodeQueuedMigration),
@@ -143,7 +143,8 @@ class RecoveryRun {
   *run(): Steps<Recovery> {
     const { frozenMigrations, guests, arrivals, incoming, outgoing } = this.#records;
     for (const freezeRecord of frozenMigrations)
-      if (this.#isStale(freezeRecord)) yield* this.#forget(`fence/${freezeRecord.migrationId}`);
+      if (this.#isStale(freezeRecord))
+        yield* this.#removeRecord(`fence/${freezeRecord.migrationId}`);
     for (const record of guests) yield* this.#adopt(record);
     for (const record of arrivals) yield* this.#findArrival(record);
     for (const record of incoming) yield* this.#findIncoming(record);
@@ -170,10 +171,10 @@ class RecoveryRun {
       storeOffRecord(this.#storage, name, this.#offRecords.get(name) ?? offRecord, done),
     );
     // The record of a VM that was frozen for switchover is removed by its recovered migration.
-    if (!this.#frozenGuestNames.has(name)) yield* this.#forget(`guest/${name}`);
+    if (!this.#frozenGuestNames.has(name)) yield* this.#removeRecord(`guest/${name}`);
   }
 
-  #forget(key: string): Steps<void> {
+  #removeRecord(key: string): Steps<void> {
     return call((done) => this.#storage.remove(key, done));
   }
 
@@ -190,7 +191,7 @@ class RecoveryRun {
     const { guestName, migrationId, reference } = record;
     const guestRecord = this.#records.guests.find((guest) => guest.reference.name === guestName);
     if (guestRecord !== undefined && isSameProcess(guestRecord.reference, reference)) {
-      return yield* this.#forget(`arrival/${migrationId}`);
+      return yield* this.#removeRecord(`arrival/${migrationId}`);
     }
     const found = yield* tryCall<FoundGuest>((done) =>
       findArrival(this.#hypervisors, record, done),
@@ -210,14 +211,14 @@ class RecoveryRun {
       return isSameProcess(whole.reference, reference);
     });
     const key = `incoming/${parameters.migrationId}`;
-    if (hasFullyArrived) return yield* this.#forget(key);
+    if (hasFullyArrived) return yield* this.#removeRecord(key);
     const found = yield* tryCall<FoundGuest>((done) =>
       findGuest(this.#hypervisors, reference, done),
     );
     // A partly received VM that does not respond loses its record, and is then killed as an
     // orphan.
     if (!found.ok) this.#faults.push(found.error);
-    if (!found.ok || found.value === null) return yield* this.#forget(key);
+    if (!found.ok || found.value === null) return yield* this.#removeRecord(key);
     this.#incoming.push({ record, guest: found.value });
   }
 
@@ -231,7 +232,7 @@ class RecoveryRun {
     const guest = this.#guests.get(guestName)?.guest ?? null;
     const isSameVmRunning = guest !== null && isSameProcess(guest.reference, reference);
     if (!isSameVmRunning || this.#frozenGuestNames.has(guestName)) {
-      return yield* this.#forget(`outgoing/${migrationId}`);
+      return yield* this.#removeRecord(`outgoing/${migrationId}`);
     }
     this.#outgoing.push({ record, guest });
   }
@@ -263,8 +264,8 @@ class RecoveryRun {
    * The names of recovered VMs that were started by a release without the replicated log. A newer
    * process with the same name does not count.
    */
-  #unlogged(): readonly string[] {
-    const names = this.#records.unlogged.map(({ reference }) => reference);
+  #vmsPredatingLog(): readonly string[] {
+    const names = this.#records.guestsPredatingLog.map(({ reference }) => reference);
     return names
       .filter((recordedReference) => {
         const found = this.#guests.get(recordedReference.name)?.guest.reference;
@@ -275,10 +276,11 @@ class RecoveryRun {
 
   #buildRecovery(): Recovery {
     const unresponsiveNames = new Set(this.#unresponsive.map(({ reference }) => reference.name));
-    const isSettled = ({ guestName }: FreezeRecord): boolean => !unresponsiveNames.has(guestName);
+    const isGuestStateKnown = ({ guestName }: FreezeRecord): boolean =>
+      !unresponsiveNames.has(guestName);
     return {
       guests: [...this.#guests.values()],
-      frozenMigrations: this.#freezeRecords.filter(isSettled).map((record) => {
+      frozenMigrations: this.#freezeRecords.filter(isGuestStateKnown).map((record) => {
         return { record, guest: this.#guests.get(record.guestName)?.guest ?? null };
       }),
       arrivals: this.#arrivals,
@@ -287,7 +289,7 @@ class RecoveryRun {
       waiting: this.#records.waiting,
       off: this.#offRecords,
       unresponsive: this.#unresponsive,
-      unlogged: new Set(this.#unlogged()),
+      vmsPredatingLog: new Set(this.#vmsPredatingLog()),
       faults: this.#faults,
     };
   }

@@ -6,7 +6,7 @@
 
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
-import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
+import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 
 /**
  * The storage key prefixes under which releases without the replicated log recorded unfinished
@@ -16,7 +16,7 @@ const UNFINISHED_MIGRATION_PREFIXES = ['fence', 'arrival', 'decision', 'claim'];
 const KEYS_IN_ERROR_MAX = 4;
 
 /** The key of the record that marks a VM as predating the replicated log. */
-export function unloggedKey(guestName: string): string {
+export function predatesLogRecordKey(guestName: string): string {
   return `unlogged/${guestName}`;
 }
 
@@ -29,7 +29,7 @@ export function upgradeDataDirectory(
   dataDir: string,
   done: Completion<void>,
 ): void {
-  runPlainSteps(upgradeSteps(storage, dataDir), done);
+  runStepsWithoutClock(upgradeSteps(storage, dataDir), done);
 }
 
 function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {
@@ -42,7 +42,7 @@ function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {
   if (keys.length > 0) throw unfinishedMigrationsError(dataDir, keys);
   // The marks are written before the cluster is bootstrapped, so after a crash this runs again.
   yield* callEach(yield* list('guest'), ({ key, value }, done) =>
-    storage.put(unloggedKey(key.slice('guest/'.length)), value, done),
+    storage.put(predatesLogRecordKey(key.slice('guest/'.length)), value, done),
   );
 }
 

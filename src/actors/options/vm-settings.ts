@@ -2,7 +2,7 @@
 
 import type { ShutdownSettings } from '../../ports/shutdown.ts';
 import type { FenceDevice, Fencing } from '../../ports/vms.ts';
-import { argument, nodeId } from '../../util/input/name.ts';
+import { commandArgument, nodeId } from '../../util/input/name.ts';
 import { integerInRange, keyword } from '../../util/input/number.ts';
 import type { Validator } from '../../util/input/validator.ts';
 import { record } from '../../util/input/validator.ts';
@@ -16,7 +16,7 @@ const fenceCommandValidator: Validator<readonly string[]> = {
     'a list of a program and its arguments that has @HOST@ in it, such as [/etc/dwcp/power-off, "@HOST@"]',
   read: (value) => {
     if (!Array.isArray(value)) return null;
-    const args = value.flatMap((arg) => argument.read(arg) ?? []);
+    const args = value.flatMap((arg) => commandArgument.read(arg) ?? []);
     const namesHost = args.length === 0 || args.some((arg) => arg.includes('@HOST@'));
     return args.length === value.length && args[0] !== '' && namesHost ? args : null;
   },

@@ -71,7 +71,7 @@ function memberEngine(
       onHalt,
     }) =>
       spawnPbftReplica(actors, {
-        ...applied.hooks(),
+        ...applied.activeStateHooks(),
         ...keys,
         ...(era.number === 1 ? {} : { era }),
         group: consensusGroupNameOf(initialVoters, digest),
@@ -115,7 +115,7 @@ function statusOnlyEngine(
     replicaNumber: null,
     listsNamesakeHost: ({ hosts }) => namesakeReplicaNumber !== null || !hosts.wasDismissed(host),
     spawn: ({ log }) => {
-      log.hooks().onStatus(status);
+      log.activeStateHooks().onStatus(status);
       return null;
     },
   };

@@ -1,11 +1,11 @@
 /** Errors that tell an operator why a PBFT replica cannot answer. */
 
-import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
+import { CLUSTER_STUCK_TEXT } from '../../ports/group/ownership.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
 
 export function clusterStuckError(why: string): DwcpError {
-  return new DwcpError('ERR_DWCP_STUCK', `${GROUP_IS_STUCK}: ${why}`, {
+  return new DwcpError('ERR_DWCP_STUCK', `${CLUSTER_STUCK_TEXT}: ${why}`, {
     hint: 'More voters are faulty, slow or on another version than the cluster tolerates. Compare "dwcp status" and "dwcp evidence list" on each. The request may still be applied later.',
   });
 }

@@ -49,7 +49,7 @@ export class PbftProposals {
   }
 
   /** The commands that were added since the last call and are still pending. */
-  takeNew(): readonly Command[] {
+  takeNewCommands(): readonly Command[] {
     const commands: Command[] = [];
     for (
       let requestId = this.#lastTakenRequestId + 1;

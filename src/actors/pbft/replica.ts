@@ -121,7 +121,7 @@ class PbftReplica {
     );
     const initialVoters = era?.voterKeys.filter(isVoter) ?? keyring.initialVoters;
     if (initialVoters !== null) this.#run(initialVoters, nonVoterKeys, context);
-    else this.#introduce(context);
+    else this.#broadcastVoterKeys(context);
   }
 
   receive(message: PbftReplicaMessage, context: Context): void {
@@ -146,7 +146,7 @@ class PbftReplica {
       case 'input':
         return this.#onInputReady(message.input, context);
       case 'flush':
-        return this.#flush(context);
+        return this.#proposeNewCommands(context);
       case 'bootstrapped':
         return this.#onBootstrapped(message.outcome, context);
     }
@@ -158,7 +158,7 @@ class PbftReplica {
 
   // ---- bootstrap --------------------------------------------------------------------------------
 
-  #introduce(context: Context): void {
+  #broadcastVoterKeys(context: Context): void {
     this.#reportStatus();
     const voterKeys = this.#bootstrap.encode();
     for (const host of this.#hosts) {
@@ -234,7 +234,7 @@ class PbftReplica {
       signatures: keyring.signatures([...initialVoters, ...nonVoterKeys]),
     };
     this.#step({ type: 'start' }, context);
-    this.#flush(context);
+    this.#proposeNewCommands(context);
     this.#options.onApplied?.(pbft.status().executed);
     this.#reportStatus();
   }
@@ -259,9 +259,9 @@ class PbftReplica {
     context.completion<void>(() => ({ type: 'flush' }))(succeeded(undefined));
   }
 
-  #flush(context: Context): void {
+  #proposeNewCommands(context: Context): void {
     this.#isFlushQueued = false;
-    this.#step({ type: 'propose', commands: this.#proposals.takeNew() }, context);
+    this.#step({ type: 'propose', commands: this.#proposals.takeNewCommands() }, context);
   }
 
   /**
@@ -286,7 +286,8 @@ class PbftReplica {
   }
 
   #onTimer(id: MessageOf<'timer'>['id'], context: Context): void {
-    if (id === 'introduce') return this.#running === null ? this.#introduce(context) : undefined;
+    if (id === 'introduce')
+      return this.#running === null ? this.#broadcastVoterKeys(context) : undefined;
     if (id !== 'patience') return this.#step({ type: 'timer', id }, context);
     this.#isDeadlineTimerSet = false;
     const why = this.#running?.pbft.status().stuckReason ?? null;

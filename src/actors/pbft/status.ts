@@ -3,7 +3,7 @@
  * reported as the term.
  */
 
-import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
+import { CLUSTER_STUCK_TEXT } from '../../ports/group/ownership.ts';
 import { PBFT_MEMBERS_MIN, pbftQuorumOf } from '../../protocols/consensus/quorum.ts';
 import { primaryOf } from '../../protocols/pbft/primary.ts';
 import type { PbftStatus } from '../../protocols/pbft/types.ts';
@@ -63,7 +63,7 @@ function problemOf({
     return `no quorum: ${unreachableText}, and ${quorum} of ${voters.length} hosts must agree`;
   if (status.isAwaitingRollbackCheck)
     return 'this host has restarted, and is checking its last votes with the other voters';
-  if (status.stuckReason !== null) return `${GROUP_IS_STUCK}: ${status.stuckReason}`;
+  if (status.stuckReason !== null) return `${CLUSTER_STUCK_TEXT}: ${status.stuckReason}`;
   return status.workingView === null
     ? `the cluster is choosing a new primary (view ${status.view})`
     : null;

@@ -104,8 +104,10 @@ function viewStatusFromWire(
   wire: dwcp.IPbftStatus,
 ): (ViewStatus & { readonly type: 'status' }) | null {
   const { view, active = false, stable = 0, executed = 0 } = wire;
-  const areNumbers = [stable, executed].every((each) => each === 0 || isPositiveCounter(each));
-  if (!isPositiveCounter(view) || !areNumbers) return null;
+  const areCountersValid = [stable, executed].every(
+    (each) => each === 0 || isPositiveCounter(each),
+  );
+  if (!isPositiveCounter(view) || !areCountersValid) return null;
   return {
     type: 'status',
     view,

@@ -19,14 +19,14 @@ import type { ActorContext } from '../host/system.ts';
 import { newMigrationId, randomHex } from '../ids.ts';
 import { tooManyDryRunsError } from '../node/migrations/dry-run.ts';
 import type { OrderedMigrationsDependencies } from './ordered-migrations.ts';
-import type { CheckOrder, PlacementMessage } from './wire.ts';
+import type { DryRunRequest, PlacementMessage } from './wire.ts';
 
 export type PlanCheckMessage =
   | { readonly type: 'checksLate'; readonly id: string }
   | {
       readonly type: 'moveChecked';
       readonly planner: string;
-      readonly order: CheckOrder;
+      readonly order: DryRunRequest;
       readonly report: CheckReport;
     };
 
@@ -40,7 +40,7 @@ interface PlanCheckRun<Q> {
 export interface PlanCheckerDependencies<Q, M> extends OrderedMigrationsDependencies {
   readonly send: (peer: string, message: PlacementMessage) => void;
   /** Runs `work` in slices. */
-  readonly search: <T>(
+  readonly runInSlices: <T>(
     work: InterruptibleWork<T>,
     context: Context<M>,
     done: (result: T, context: Context<M>) => void,
@@ -81,12 +81,12 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
     context.effect(() => send(planner, { ...order, type: 'checkReport', report }));
   }
 
-  onReport(from: string, order: CheckOrder, report: CheckReport, context: Context<M>): void {
+  onReport(from: string, order: DryRunRequest, report: CheckReport, context: Context<M>): void {
     const { id, vm, to } = order;
     this.#step(id, { type: 'report', route: { vm, from, to }, report }, context);
   }
 
-  onOrder(planner: string, order: CheckOrder, context: Context<M>): void {
+  onOrder(planner: string, order: DryRunRequest, context: Context<M>): void {
     const { self, node, ownership, random } = this.#dependencies;
     const messageFields = { type: 'moveChecked', planner, order } as const;
     if (planner !== self && ownership.group().consensus?.engine === 'pbft') {
@@ -107,7 +107,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
   }
 
   #step(id: string, input: ChecksInput, context: Context<M>): void {
-    const { self, send, search, propose } = this.#dependencies;
+    const { self, send, runInSlices, propose } = this.#dependencies;
     const run = this.#runs.get(id);
     if (run === undefined) return;
     for (const effect of run.checks.step(input)) {
@@ -118,7 +118,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
       }
       if (effect.type === 'replan') {
         const work = planInterruptibly(run.planRequest.goal, effect.cluster);
-        return search(work, context, (planned, now) => {
+        return runInSlices(work, context, (planned, now) => {
           assert(planned !== null, 'the subject of the goal is still known');
           this.#step(id, { type: 'replanned', planned }, now);
         });

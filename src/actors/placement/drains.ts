@@ -63,10 +63,10 @@ export class Drains {
     return this.#shelf.get(host)?.isWitness === true;
   }
 
-  closeWitness(host: string, done: Completion<void>): void {
+  markAsWitness(host: string, done: Completion<void>): void {
     const nextDrainDocument = (): Outcome<Drain> => {
       const { machine } = this.#dependencies.applied;
-      const refusal = machine.isNeeded(host)
+      const refusal = machine.isHostNeededByVm(host)
         ? witnessHasVmsError(host)
         : refusalToDrain(host, machine);
       if (refusal !== null) return failed(refusal);

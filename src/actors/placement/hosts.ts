@@ -35,7 +35,7 @@ export class HostTable implements HostReader {
     this.#dependencies = dependencies;
   }
 
-  up(peer: string): void {
+  onLinkUp(peer: string): void {
     this.#linkedPeers.add(peer);
   }
 
@@ -43,7 +43,7 @@ export class HostTable implements HostReader {
     return this.#linkedPeers;
   }
 
-  down(peer: string): void {
+  onLinkDown(peer: string): void {
     this.#linkedPeers.delete(peer);
     this.#peersYetToAnswer.delete(peer);
     this.#reports.delete(peer);

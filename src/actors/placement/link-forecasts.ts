@@ -37,7 +37,7 @@ export class LinkForecasts {
 
   sample(nowUs: number): void {
     for (const [peer, bulk] of this.#view.links) {
-      const link = this.#watched(peer);
+      const link = this.#getOrCreateWatchedLink(peer);
       const limitBytesPerSec = this.#view.bandwidthLimitByPeer.get(peer) ?? 0;
       const facts = bulk.pathFacts();
       const linkSample = link.meter.sample({ nowUs, facts, pingRttUs: null, limitBytesPerSec });
@@ -57,12 +57,12 @@ export class LinkForecasts {
 
   list(): readonly PeerForecast[] {
     return [...this.#view.links.keys()].map((peer) => {
-      const { forecaster, samples } = this.#watched(peer);
+      const { forecaster, samples } = this.#getOrCreateWatchedLink(peer);
       return { peer, samples, forecast: forecaster.forecast() };
     });
   }
 
-  #watched(peer: string): WatchedLink {
+  #getOrCreateWatchedLink(peer: string): WatchedLink {
     const existingLink = this.#links.get(peer);
     if (existingLink !== undefined) return existingLink;
     const forecaster = new LinkForecaster();

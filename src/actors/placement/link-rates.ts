@@ -43,7 +43,7 @@ export class LinkRates {
   }
 
   /** The expected bandwidth in bytes per second, ignoring limits; 0 if unknown. */
-  expected(peer: string): number {
+  expectedBytesPerSec(peer: string): number {
     return this.#forecastsByPeer().get(peer)?.bytesPerSec ?? this.#recentPeakRate(peer);
   }
 
@@ -59,7 +59,7 @@ export class LinkRates {
   list(nowUs: number): readonly LinkRate[] {
     const forecasts = this.#forecastsByPeer();
     return [...this.#view.links.keys()].flatMap((peer): readonly LinkRate[] => {
-      if (this.#history.isQuiet(peer, nowUs)) {
+      if (this.#history.isLinkIdle(peer, nowUs)) {
         this.#bandwidthLimitByPeer.set(peer, this.#view.bandwidthLimitByPeer.get(peer) ?? 0);
       }
       const limit = lowestLimit(

@@ -33,7 +33,7 @@ export class MigrationHistory {
   readonly #entries = new Map<string, HistoryEntry>();
   readonly #requesters = new Map<string, Requester>();
 
-  attribute(migrationId: string, requester: Requester): void {
+  recordRequester(migrationId: string, requester: Requester): void {
     this.#requesters.set(migrationId, requester);
     const [oldest = ''] = this.#requesters.keys();
     if (this.#requesters.size > REQUESTERS_MAX) this.#requesters.delete(oldest);
@@ -72,11 +72,13 @@ export class MigrationHistory {
 
   /** The bandwidths that migrations to `peer` reached, in bytes per second, oldest first. */
   ratesTo(peer: string): readonly number[] {
-    const typical = this.#entriesTo(peer).filter(({ status }) => predictsNextMigration(status));
-    return typical.flatMap(({ meter }) => meter.linkRate() ?? []);
+    const predictiveEntries = this.#entriesTo(peer).filter(({ status }) =>
+      predictsNextMigration(status),
+    );
+    return predictiveEntries.flatMap(({ meter }) => meter.linkBytesPerSec() ?? []);
   }
 
-  isQuiet(peer: string, nowUs: number): boolean {
+  isLinkIdle(peer: string, nowUs: number): boolean {
     const isOver = ({ status, updatedAtUs }: HistoryEntry): boolean =>
       status.phase in STATE_BY_FINAL_PHASE && nowUs - updatedAtUs > LINK_IDLE_DELAY_US;
     return this.#entriesTo(peer).every(isOver);

@@ -92,7 +92,7 @@ export class OrderedMigrations {
     const commandFields = { migrationId: effect.migrationId, done: () => {} };
     switch (effect.type) {
       case 'attribute':
-        return history.attribute(effect.migrationId, { operator, planId });
+        return history.recordRequester(effect.migrationId, { operator, planId });
       case 'cancel':
         return context.effect(() => node.tell({ type: 'cancel', ...commandFields }));
       case 'cutover':
@@ -122,7 +122,7 @@ export class OrderedMigrations {
     const migrateOptions = { ...(maxDowntimeMs > 0 && { maxDowntimeMs }), ...(disks && { disks }) };
     const options = { to, maxBandwidth, ...holdOptions, ...migrateOptions };
     const ids = newMigrationId(random);
-    history.attribute(ids.migrationId, { operator, planId });
+    history.recordRequester(ids.migrationId, { operator, planId });
     // Note that this migration depends on the `prediction` feature flag, so that a rollout of the
     // flag can judge the result. The flag decided which bandwidth estimates the plan used.
     view.flags.choose('prediction', ids.migrationId);

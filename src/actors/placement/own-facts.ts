@@ -137,12 +137,12 @@ export function machineNeeds(
   const processor = host['processor']?.[0];
   // Hosts of earlier releases list no CPU features, so a VM with a passed-through CPU also requires
   // the same processor model.
-  const isPassedThrough = /^(?:host|max)-/.test(cpu) && processor !== undefined;
+  const isCpuPassthrough = /^(?:host|max)-/.test(cpu) && processor !== undefined;
   return {
     ...rest,
     // A running QEMU reports the class name, which ends in "-machine", while "-machine help" lists
     // names without that suffix.
     ...(machine !== undefined && { machine: machine.replace(/-machine$/, '') }),
-    ...(isPassedThrough && { processor }),
+    ...(isCpuPassthrough && { processor }),
   };
 }

@@ -179,7 +179,7 @@ class PlacementActor {
     this.#planChecker = new PlanChecker({
       ...options,
       send: (peer, message) => this.#send(peer, message),
-      search: (work, now, done) => this.#search(work, now, done),
+      runInSlices: (work, now, done) => this.#runInSlices(work, now, done),
       propose: (request, planned, now) => this.#propose(request, planned, now),
     });
     this.#plans = options.plans;
@@ -196,9 +196,9 @@ class PlacementActor {
   receive(event: PlacementActorMessage, context: Context): void {
     switch (event.type) {
       case 'linkUp':
-        return this.#hosts.up(event.peer);
+        return this.#hosts.onLinkUp(event.peer);
       case 'linkDown':
-        return this.#hosts.down(event.peer);
+        return this.#hosts.onLinkDown(event.peer);
       case 'envelope': {
         const message = decodePlacement(event.envelope.body ?? new Uint8Array());
         return message === null ? undefined : this.#onMessage(event.peer, message, context);
@@ -213,7 +213,7 @@ class PlacementActor {
         this.#hosts.queryHosts();
         // Measure this host while the others answer, and not in the turn that makes the plan.
         if (event.type === 'propose') this.#options.ownFacts(context.nowUs());
-        this.#answerWaiting(context);
+        this.#answerWaitingRequests(context);
         return this.#keepTicking(context);
       }
       case 'search':
@@ -245,7 +245,7 @@ class PlacementActor {
         for (const peer of this.#peersAwaitingFacts)
           this.#onMessage(peer, { type: 'hostQuery' }, context);
         this.#peersAwaitingFacts.clear();
-        return this.#answerWaiting(context);
+        return this.#answerWaitingRequests(context);
       case 'beat':
         this.#isTicking = false;
         return this.#tick(context);
@@ -255,13 +255,13 @@ class PlacementActor {
   #onMessage(peer: string, message: PlacementMessage, context: Context): void {
     switch (message.type) {
       case 'hostQuery': {
-        if (!this.#knowsHost(context)) return void this.#peersAwaitingFacts.add(peer);
+        if (!this.#ensureQemuProbed(context)) return void this.#peersAwaitingFacts.add(peer);
         const facts = this.#options.ownFacts(context.nowUs());
         return context.effect(() => this.#send(peer, { type: 'hostReply', facts }));
       }
       case 'hostReply':
         this.#hosts.recordFacts({ ...message.facts, name: peer }, context.nowUs());
-        return this.#answerWaiting(context);
+        return this.#answerWaitingRequests(context);
       case 'moveOrder':
         return this.#stepOrder({ type: 'order', migration: message, planner: peer }, context);
       case 'moveReport':
@@ -274,25 +274,27 @@ class PlacementActor {
   }
 
   /** Whether the capabilities of this host's QEMU are known. The first call starts the query. */
-  #knowsHost(context: Context): boolean {
+  #ensureQemuProbed(context: Context): boolean {
     const { probe } = this.#options;
     if (probe === undefined || this.#qemuProbeState === 'answered') return true;
     if (this.#qemuProbeState === 'asked') return false;
     this.#qemuProbeState = 'asked';
-    const probed = context.completion<void>(() => ({ type: 'probed' }));
-    context.effect(() => probe.queryCapabilities(probed));
+    const onQemuProbed = context.completion<void>(() => ({ type: 'probed' }));
+    context.effect(() => probe.queryCapabilities(onQemuProbed));
     return false;
   }
 
   #tick(context: Context): void {
-    this.#answerWaiting(context);
+    this.#answerWaitingRequests(context);
     const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
     this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
-    const mayOrder = this.#plans.isRunning && this.#hasReadLog && this.#pendingPlanWrites === 0;
-    if (mayOrder && this.#knowsHost(context)) {
+    const mayOrderMigrations =
+      this.#plans.isRunning && this.#hasReadLog && this.#pendingPlanWrites === 0;
+    if (mayOrderMigrations && this.#ensureQemuProbed(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
-      this.#plans.onWallClock(this.#options.wallMs());
-      for (const order of this.#plans.onTick(context.nowUs(), cluster)) this.#order(order, context);
+      this.#plans.cutOverDuePlans(this.#options.wallMs());
+      for (const order of this.#plans.onTick(context.nowUs(), cluster))
+        this.#sendMigrationOrder(order, context);
       this.#hosts.queryHosts();
     }
     context.effect(() => this.#planRecords.save(this.#plans.list()));
@@ -309,8 +311,8 @@ class PlacementActor {
     context.setTimer('beat', context.nowUs() + TICK_US, { type: 'beat' });
   }
 
-  #answerWaiting(context: Context): void {
-    if (this.#waitingRequests.length === 0 || !this.#knowsHost(context)) return;
+  #answerWaitingRequests(context: Context): void {
+    if (this.#waitingRequests.length === 0 || !this.#ensureQemuProbed(context)) return;
     const nowUs = context.nowUs();
     const isReady = ({ untilUs }: WaitingRequest): boolean =>
       this.#hosts.haveAllAnswered() || untilUs <= nowUs;
@@ -325,8 +327,8 @@ class PlacementActor {
     const queriedAtUs = untilUs - HOST_REPORT_TIMEOUT_US;
     if (request.type === 'propose') {
       const cluster = this.#hosts.cluster(nowUs, queriedAtUs);
-      return this.#search(searchPlan(request.goal, cluster), context, (planned, now) =>
-        this.#improve(request, cluster, planned, now),
+      return this.#runInSlices(searchPlan(request.goal, cluster), context, (planned, now) =>
+        this.#improvePlanWithSolver(request, cluster, planned, now),
       );
     }
     const cluster = this.#hosts.cluster(nowUs);
@@ -345,7 +347,7 @@ class PlacementActor {
     context.effect(() => this.#planRecords.put(plan, stored));
   }
 
-  #search<T>(
+  #runInSlices<T>(
     work: InterruptibleWork<T>,
     context: Context,
     done: (result: T, context: Context) => void,
@@ -355,11 +357,11 @@ class PlacementActor {
     this.#searchTimerCount += 1;
     context.setTimer(`search-${this.#searchTimerCount}`, context.nowUs(), {
       type: 'search',
-      resume: (now) => this.#search(work, now, done),
+      resume: (now) => this.#runInSlices(work, now, done),
     });
   }
 
-  #improve(
+  #improvePlanWithSolver(
     request: ProposeRequest,
     cluster: Cluster,
     heuristicPlan: Outcome<PlannedSteps>,
@@ -372,12 +374,12 @@ class PlacementActor {
       solver && !this.#isSolving && buildExactSolverTask(goal, cluster, heuristicPlan.value);
     if (!task) return this.#check({ request, cluster, planned: heuristicPlan.value }, context);
     this.#isSolving = true;
-    const solved = context.completion<Solution | null>((outcome) => {
+    const onSolved = context.completion<Solution | null>((outcome) => {
       const planned =
         outcome.ok && outcome.value ? task.toPlan(outcome.value) : heuristicPlan.value;
       return { type: 'solved', request, cluster, planned };
     });
-    context.effect(() => solver(task.model, solved));
+    context.effect(() => solver(task.model, onSolved));
   }
 
   #check({ request, cluster, planned }: DraftPlan, context: Context): void {
@@ -396,7 +398,7 @@ class PlacementActor {
     context.effect(() => done(succeeded(plan)));
   }
 
-  #order({ from, migration }: PlanOrder, context: Context): void {
+  #sendMigrationOrder({ from, migration }: PlanOrder, context: Context): void {
     const { self } = this.#options;
     if (from !== self)
       return context.effect(() => this.#send(from, { type: 'moveOrder', ...migration }));

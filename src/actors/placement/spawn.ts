@@ -56,7 +56,7 @@ export function spawnPlacement(
   const rates = new LinkRates(dependencies.view, history, migrationBandwidth);
   const limits = { ...NO_HOST_LIMITS, ...options.placement };
   const migrationsMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
-  const gauge = cachedCapacityReader(dependencies.view, dependencies.capacity);
+  const readCapacity = cachedCapacityReader(dependencies.view, dependencies.capacity);
   const { probe } = dependencies.capacity();
   const ownFactsDependencies = {
     ...dependencies,
@@ -65,7 +65,7 @@ export function spawnPlacement(
     plans,
     history,
     rates,
-    readCapacity: gauge,
+    readCapacity: readCapacity,
     probe,
   };
   // The configuration may still list a host that was removed or replaced.

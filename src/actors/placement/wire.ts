@@ -17,23 +17,23 @@ export type PlacementMessage =
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
   | ({ readonly type: 'moveOrder' } & OrderedMigration)
   | ({ readonly type: 'moveReport'; readonly report: PlannedMigrationReport } & MigrationAttempt)
-  | ({ readonly type: 'checkOrder' } & CheckOrder)
-  | ({ readonly type: 'checkReport'; readonly report: CheckReport } & CheckOrder);
+  | ({ readonly type: 'checkOrder' } & DryRunRequest)
+  | ({ readonly type: 'checkReport'; readonly report: CheckReport } & DryRunRequest);
 
 /** Asks a VM's host for a dry run. `id` names the checks of one plan. */
-export interface CheckOrder extends Pick<OrderedMigration, 'vm' | 'to' | 'disks'> {
+export interface DryRunRequest extends Pick<OrderedMigration, 'vm' | 'to' | 'disks'> {
   readonly id: string;
 }
 
 const attemptSchema = z.object({ planId: name, vm: name, retries: amount });
-const orderSchema = attemptSchema.extend({
+const migrationOrderSchema = attemptSchema.extend({
   to: name,
   operator: name,
   maxDowntimeMs: amount.max(3_600_000),
   maxBandwidth: amount,
   isWithdrawn: z.boolean(),
 });
-const checkOrderSchema = z.object({ id: name, vm: name, to: name });
+const dryRunRequestSchema = z.object({ id: name, vm: name, to: name });
 const passedCheckSchema = z.object({ diskBytes: amount, neededBytes: amount, roomBytes: amount });
 const migrationStateSchema = z.enum(['moving', 'moved', 'busy']);
 
@@ -122,13 +122,13 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   if (checkOrder)
     return {
       type: 'checkOrder',
-      ...checkOrderSchema.parse(checkOrder),
+      ...dryRunRequestSchema.parse(checkOrder),
       ...disksFromWire(checkOrder.disks),
     };
   if (checkReport)
     return {
       type: 'checkReport',
-      ...checkOrderSchema.parse(checkReport),
+      ...dryRunRequestSchema.parse(checkReport),
       report: checkReportFromWire(checkReport),
     };
   if (hostQuery) return { type: 'hostQuery' };
@@ -137,7 +137,7 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
     const hold = moveOrder.hold ? { hold: z.enum(HOLD_ORDERS).parse(moveOrder.hold) } : {};
     return {
       type: 'moveOrder',
-      ...orderSchema.parse(moveOrder),
+      ...migrationOrderSchema.parse(moveOrder),
       ...hold,
       ...disksFromWire(moveOrder.disks),
     };

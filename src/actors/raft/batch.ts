@@ -38,11 +38,11 @@ export class ProposalBatch {
   }
 
   accepted(requestId: number): void {
-    this.#next(requestId);
+    this.#takeNextOrigin(requestId);
   }
 
-  rejected(requestId: number, code: RejectionCode): void {
-    const origin = this.#next(requestId);
+  recordRejection(requestId: number, code: RejectionCode): void {
+    const origin = this.#takeNextOrigin(requestId);
     assert(isForwardRejection(code), `${code} is a valid rejection of a proposal`);
     const rejected = { requestId, code };
     const list = this.#rejectedByOrigin.get(origin);
@@ -50,7 +50,7 @@ export class ProposalBatch {
     else list.push(rejected);
   }
 
-  #next(requestId: number): number {
+  #takeNextOrigin(requestId: number): number {
     const at = this.#answeredCount;
     const origin = this.#originReplicaIds[at];
     assert(
@@ -77,26 +77,26 @@ export class ProposalBatch {
   }
 }
 
-/** Packs commands for a remote leader into messages of at most about `messageBytes`. */
+/** Packs commands for a remote leader into messages of at most about `messageBytesMax`. */
 export function packForwardedCommands(
   group: string,
   commands: readonly Command[],
-  messageBytes: number,
-  relayed = false,
+  messageBytesMax: number,
+  isRelayed = false,
 ): readonly dwcp.IEnvelope[] {
   const envelopes: dwcp.IEnvelope[] = [];
   let start = 0;
   let bytes = 0;
   for (const [at, { data }] of commands.entries()) {
-    if (at > start && bytes + data.length > messageBytes) {
-      envelopes.push(encodeProposals(group, commands.slice(start, at), relayed));
+    if (at > start && bytes + data.length > messageBytesMax) {
+      envelopes.push(encodeProposals(group, commands.slice(start, at), isRelayed));
       start = at;
       bytes = 0;
     }
     bytes += data.length;
   }
   if (start < commands.length) {
-    envelopes.push(encodeProposals(group, commands.slice(start), relayed));
+    envelopes.push(encodeProposals(group, commands.slice(start), isRelayed));
   }
   return envelopes;
 }

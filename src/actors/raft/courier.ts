@@ -8,7 +8,7 @@
  * the control channel as usual.
  */
 import type { dwcp } from '#wire';
-import { STATE_LIMITS } from '../../ports/group/shared-state.ts';
+import { SHARED_STATE_LIMITS } from '../../ports/group/shared-state.ts';
 import type { SnapshotChunk } from '../../protocols/raft/data.ts';
 import type { RaftLog, SnapshotCarrier } from '../../protocols/raft/log-storage.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
@@ -37,7 +37,7 @@ interface SnapshotTransfer {
  * transfer would save no round trips.
  */
 const INLINE_SNAPSHOT_BYTES_MAX = 256 << 10;
-const BULK_SNAPSHOT_BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
+const BULK_SNAPSHOT_BYTES_MAX = SHARED_STATE_LIMITS.chunks * SHARED_STATE_LIMITS.chunkBytes;
 
 export class SnapshotCourier implements ActorRef<ReplicaMessage> {
   readonly path = '/courier';
@@ -68,7 +68,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     else if (snapshotReply) this.#outgoingTransferByPeer.delete(peer);
     if (!snapshotChunk?.isDelivered) return this.#replica.tell(message);
     if (this.#options.isClusterMember(peer))
-      this.#collect(peer, envelope, snapshotChunk.snapshot?.digest ?? '');
+      this.#receiveBulkSnapshot(peer, envelope, snapshotChunk.snapshot?.digest ?? '');
     return 'accepted';
   }
 
@@ -86,7 +86,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
         : null;
     if (chunk === null) return send(peer, envelope);
     const delivery = this.#outgoingTransferByPeer.get(peer);
-    if (delivery?.digest !== chunk.snapshot.digest) this.#deliver(peer, envelope, chunk);
+    if (delivery?.digest !== chunk.snapshot.digest) this.#sendBulkSnapshot(peer, envelope, chunk);
     else if (delivery.phase === 'failed') send(peer, envelope);
     else if (delivery.phase === 'done') send(peer, withChunkData(envelope, null));
   }
@@ -106,7 +106,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
       : null;
   }
 
-  #deliver(peer: string, envelope: dwcp.IEnvelope, { snapshot }: SnapshotChunk): void {
+  #sendBulkSnapshot(peer: string, envelope: dwcp.IEnvelope, { snapshot }: SnapshotChunk): void {
     const { log, carrier, send } = this.#options;
     const delivery: SnapshotTransfer = { digest: snapshot.digest, phase: 'underWay' };
     this.#outgoingTransferByPeer.set(peer, delivery);
@@ -125,7 +125,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
    * Reads a snapshot that arrived by bulk transfer and passes it to the replica as one chunk. The
    * Raft core then verifies its digest, as for any other snapshot.
    */
-  #collect(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
+  #receiveBulkSnapshot(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
     if (this.#incomingTransfer?.digest === digest || this.#incomingTransfer?.phase === 'underWay')
       return;
     const incomingTransfer: SnapshotTransfer = { digest, phase: 'underWay' };

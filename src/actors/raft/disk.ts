@@ -16,11 +16,11 @@ export class ReplicaDisk {
    * Outgoing messages that wait for a disk write, in the order in which the Raft state machine
    * emitted them.
    */
-  #waitingSends: Send[] = [];
-  #requestedWrites = 0;
-  #completedWrites = 0;
-  #requestedToken = 0;
-  #durableToken = 0;
+  #sendsAwaitingWrite: Send[] = [];
+  #requestedWriteCount = 0;
+  #completedWriteCount = 0;
+  #lastRequestedWriteToken = 0;
+  #lastDurableWriteToken = 0;
 
   constructor(log: RaftLog, transmit: (message: Message) => void) {
     this.#log = log;
@@ -28,46 +28,50 @@ export class ReplicaDisk {
   }
 
   /**
-   * Starts a disk write. `completion` builds its callback from the write's sequence number, which
-   * the caller must pass to `completed` when the write finishes.
+   * Starts a disk write. `makeCompletion` builds its callback from the write's sequence number,
+   * which the caller must pass to `onWriteCompleted` when the write finishes.
    */
-  write(write: RaftWrite, completion: (ordinal: number) => Completion<void>): void {
+  write(write: RaftWrite, makeCompletion: (ordinal: number) => Completion<void>): void {
     if ('token' in write) {
-      assert(write.token === this.#requestedToken + 1, `write ${write.token} is the next one`);
-      this.#requestedToken = write.token;
+      assert(
+        write.token === this.#lastRequestedWriteToken + 1,
+        `write ${write.token} is the next one`,
+      );
+      this.#lastRequestedWriteToken = write.token;
     }
-    this.#requestedWrites += 1;
-    this.#log.write(write, completion(this.#requestedWrites));
+    this.#requestedWriteCount += 1;
+    this.#log.write(write, makeCompletion(this.#requestedWriteCount));
   }
 
   /**
    * Records a finished write and sends the messages that waited for it. Returns the token by which
    * the Raft core identifies the write, or null if it has none.
    */
-  completed(write: RaftWrite, ordinal: number): number | null {
-    assert(ordinal === this.#completedWrites + 1, `write ${ordinal} completes in order`);
-    this.#completedWrites = ordinal;
+  onWriteCompleted(write: RaftWrite, ordinal: number): number | null {
+    assert(ordinal === this.#completedWriteCount + 1, `write ${ordinal} completes in order`);
+    this.#completedWriteCount = ordinal;
     if (!('token' in write)) return null;
-    this.#durableToken = write.token;
-    this.#release();
+    this.#lastDurableWriteToken = write.token;
+    this.#releaseWaitingSends();
     return write.token;
   }
 
   send(send: Send): void {
-    if (send.after === null || send.after <= this.#durableToken) this.#transmit(send.message);
+    if (send.after === null || send.after <= this.#lastDurableWriteToken)
+      this.#transmit(send.message);
     else {
       assert(
-        send.after <= this.#requestedToken,
+        send.after <= this.#lastRequestedWriteToken,
         'a message waits only for a write that was issued',
       );
-      this.#waitingSends.push(send);
+      this.#sendsAwaitingWrite.push(send);
     }
   }
 
-  #release(): void {
-    const held = this.#waitingSends;
+  #releaseWaitingSends(): void {
+    const held = this.#sendsAwaitingWrite;
     if (held.length === 0) return;
-    this.#waitingSends = [];
+    this.#sendsAwaitingWrite = [];
     for (const send of held) this.send(send);
   }
 }

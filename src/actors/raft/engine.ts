@@ -73,7 +73,7 @@ export const raftEngine: Engine<RaftDependencies> = (dependencies, eraMembership
           initialVoters,
           replicaIdentity,
           log,
-          wiring.log.hooks(),
+          wiring.log.activeStateHooks(),
         ),
     };
     done(succeeded(voterEngine));
@@ -133,9 +133,9 @@ function spawnOwnReplica(
     });
   const { carrier } = log;
   if (carrier === undefined) return spawn(options.send);
-  const isKnown = (peer: string): boolean => options.log.machine.hosts.get(peer) !== null;
+  const isClusterMember = (peer: string): boolean => options.log.machine.hosts.get(peer) !== null;
   return new SnapshotCourier(
-    { group, send: options.send, report, log: log.log, carrier, isClusterMember: isKnown },
+    { group, send: options.send, report, log: log.log, carrier, isClusterMember: isClusterMember },
     spawn,
   );
 }
@@ -155,7 +155,7 @@ class NonVotingHost {
     const { initialVoters, replicaIdentity } = options;
     this.#initialVoters = initialVoters;
     const { digest, random, send, report } = options;
-    const hooks = options.log.hooks();
+    const hooks = options.log.activeStateHooks();
     const follower = followerActor({
       self: options.host,
       digest,
@@ -192,7 +192,7 @@ class NonVotingHost {
     if (ownHostEntry.number === this.#options.namesakeReplicaNumber) return;
     // Wait until the log has recorded the current start of this agent. Before that, the promotion
     // may be meant for an earlier data directory of this host that has since been wiped.
-    if (machine.bootOf(ownHostEntry.host)?.nonce !== this.#options.nonce) return;
+    if (machine.lastBootOf(ownHostEntry.host)?.nonce !== this.#options.nonce) return;
     this.#hasReplica = true;
     const { storage, digest, openRaftLog, onHalt } = this.#options;
     const { number } = ownHostEntry;
@@ -218,7 +218,7 @@ class NonVotingHost {
   #startLearner(replicaIdentity: StoredReplicaIdentity, log: OpenedRaftLog): void {
     this.#hasReplica = true;
     const { host } = this.#options;
-    const hooks = this.#options.log.successor(
+    const hooks = this.#options.log.createSuccessorHooks(
       this.#initialVoters,
       ({ hosts }) =>
         hosts.get(host)?.seat === 'voter' && hosts.numberOf(host) === replicaIdentity.number,

@@ -11,8 +11,8 @@ export class ReplicaGuard {
    * The last term in which this replica sent messages as leader. A message from another leader in
    * that term is impossible.
    */
-  #lastLeaderTerm = 0;
-  /** The latest heartbeat round that this replica started as leader in term `#lastLeaderTerm`. */
+  #lastTermAsLeader = 0;
+  /** The latest heartbeat round that this replica started as leader in term `#lastTermAsLeader`. */
   #heartbeatRound = 0;
   #lastIndex: number;
 
@@ -27,8 +27,8 @@ export class ReplicaGuard {
 
   sent(message: Message): void {
     if (!isFromLeader(message)) return;
-    if (message.term > this.#lastLeaderTerm) {
-      this.#lastLeaderTerm = message.term;
+    if (message.term > this.#lastTermAsLeader) {
+      this.#lastTermAsLeader = message.term;
       this.#heartbeatRound = 0;
     }
     this.#heartbeatRound = Math.max(this.#heartbeatRound, message.round);
@@ -36,7 +36,7 @@ export class ReplicaGuard {
 
   /** Describes why the message is impossible, or returns null if it is plausible. */
   implausibilityOf(message: Message): string | null {
-    if (message.term !== this.#lastLeaderTerm) return null;
+    if (message.term !== this.#lastTermAsLeader) return null;
     if (isFromLeader(message)) return `a second leader in term ${message.term}`;
     switch (message.type) {
       case 'heartbeatReply':

@@ -56,7 +56,7 @@ export class ReplicaMachine {
     return { index: this.appliedIndex, parts: this.#sessions.encodeInParts() };
   }
 
-  tail(raft: Raft): LogTail {
+  unappliedLogTail(raft: Raft): LogTail {
     const { lastTerm, lastIndex, entries, election } = logTailOf(raft, this.appliedIndex);
     const applyTo = (application: Application): void => {
       const copy = new SessionMachine(application, SESSION_LIMITS);
@@ -85,7 +85,7 @@ export class ReplicaMachine {
     this.#restoringSnapshot = null;
     this.#sessions.restore(data);
     assert(this.appliedIndex === snapshot.index, 'a snapshot holds the state at its index');
-    this.#proposals.isOvertakenBySnapshot();
+    this.#proposals.onSnapshotInstalled();
     this.#driver.onApplied(snapshot.index);
     this.#run();
     return true;
@@ -122,16 +122,16 @@ export class ReplicaMachine {
     let from = 0;
     for (const [at, { index }] of entries.entries()) {
       if (index % DIGEST_EVERY_ENTRIES !== 0 && at < entries.length - 1) continue;
-      this.#applyAtOnce(entries.slice(from, at + 1));
+      this.#applyBatch(entries.slice(from, at + 1));
       from = at + 1;
     }
   }
 
-  #applyAtOnce(entries: readonly Entry[]): void {
+  #applyBatch(entries: readonly Entry[]): void {
     for (const entry of entries) {
       this.#bytesSincePause += entryBytes(entry);
       if (entry.kind !== 'command') continue;
-      const requestId = this.#proposals.requestOf(entry.data);
+      const requestId = this.#proposals.pendingRequestIdOf(entry.data);
       if (requestId !== null) this.#sessions.proposed(requestId, entry.index, entry.term);
     }
     const settled = this.#sessions.apply(entries);

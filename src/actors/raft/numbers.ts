@@ -75,7 +75,7 @@ export class ReplicaNumbers {
    */
   buildHostsMessage(group: string, appliedIndex: number): dwcp.IEnvelope | null {
     const table = this.#hosts;
-    if (table === null || table.isBootstrapping) return null;
+    if (table === null || table.isInInitialState) return null;
     const hosts = table.list().filter(({ seat }) => seat !== 'none');
     const path = replicaPath(group);
     return { from: path, to: path, raftHosts: { group, appliedIndex, hosts: [...hosts] } };

@@ -54,26 +54,26 @@ export class ReplicaProposals {
   #sessionId: number | null = null;
   #openSessionRequest: { readonly data: Uint8Array; sentUs: number | null } | null = null;
   #lastSequence = 0;
-  #waiting: Proposal[] = [];
-  #waitingHead = 0;
+  #waitingProposals: Proposal[] = [];
+  #waitingHeadIndex = 0;
   /** The proposals in flight, in ascending order of sequence number. */
-  readonly #inflight = new Map<number, Proposal>();
+  readonly #inflightBySequence = new Map<number, Proposal>();
   #inflightBytes = 0;
   /** A lower bound on the sequence numbers of the proposals in flight. */
   #oldestSequenceCursor = 1;
   #hasUnsent = false;
-  #count = 0;
+  #pendingCount = 0;
   #bytes = 0;
 
-  constructor(limits: ProposalLimits, messageBytes: number, nonce: () => Uint8Array) {
+  constructor(limits: ProposalLimits, messageBytesMax: number, nonce: () => Uint8Array) {
     this.#limits = limits;
     // Each command is one log entry. Leave room for the bytes that Raft adds to each entry.
-    this.#commandBytesMax = messageBytes - SESSION_OVERHEAD_BYTES - 64;
+    this.#commandBytesMax = messageBytesMax - SESSION_OVERHEAD_BYTES - 64;
     this.#makeNonce = nonce;
   }
 
   get count(): number {
-    return this.#count;
+    return this.#pendingCount;
   }
 
   get bytes(): number {
@@ -82,11 +82,11 @@ export class ReplicaProposals {
 
   /** Whether any proposal is ready to be sent, provided that a leader is known. */
   get isReady(): boolean {
-    if (this.#count === 0) return false;
+    if (this.#pendingCount === 0) return false;
     if (this.#sessionId === null)
       return this.#openSessionRequest === null || this.#openSessionRequest.sentUs === null;
     if (this.#hasUnsent) return true;
-    return this.#waitingHead < this.#waiting.length && this.#hasCapacity();
+    return this.#waitingHeadIndex < this.#waitingProposals.length && this.#hasCapacity();
   }
 
   add(command: Uint8Array, deadlineUs: number | null, done: Completion<Uint8Array>): void {
@@ -94,15 +94,15 @@ export class ReplicaProposals {
     if (command.length > this.#commandBytesMax) {
       return done(failed(tooLargeError(command.length, this.#commandBytesMax)));
     }
-    if (this.#count >= waiting || this.#bytes + command.length > waitingBytes) {
-      const message = `the request was refused: too many earlier requests (${this.#count}, with ${this.#bytes} bytes) are waiting for the cluster to confirm them`;
+    if (this.#pendingCount >= waiting || this.#bytes + command.length > waitingBytes) {
+      const message = `the request was refused: too many earlier requests (${this.#pendingCount}, with ${this.#bytes} bytes) are waiting for the cluster to confirm them`;
       return done(
         failed(new DwcpError('ERR_DWCP_LIMIT', message, { hint: TOO_MANY_REQUESTS_HINT })),
       );
     }
-    this.#count += 1;
+    this.#pendingCount += 1;
     this.#bytes += command.length;
-    this.#waiting.push({
+    this.#waitingProposals.push({
       command,
       deadlineUs,
       done,
@@ -116,7 +116,7 @@ export class ReplicaProposals {
   /** The commands to propose now, oldest first. The caller sends them to the presumed leader. */
   take(nowUs: number): readonly Command[] {
     const commands: Command[] = [];
-    if (this.#count === 0) return commands;
+    if (this.#pendingCount === 0) return commands;
     if (this.#sessionId === null) {
       this.#openSessionRequest ??= {
         data: encodeSessionCommand({ kind: 'open', nonce: this.#makeNonce() }),
@@ -133,7 +133,7 @@ export class ReplicaProposals {
 
   #takeUnsent(commands: Command[], nowUs: number): void {
     this.#hasUnsent = false;
-    for (const [requestId, proposal] of this.#inflight) {
+    for (const [requestId, proposal] of this.#inflightBySequence) {
       if (proposal.sentUs !== null) continue;
       proposal.sentUs = nowUs;
       commands.push({ requestId, data: proposal.data });
@@ -143,12 +143,12 @@ export class ReplicaProposals {
   #takeWaiting(session: number, commands: Command[], nowUs: number): void {
     const taken: Proposal[] = [];
     let bytes = 0;
-    while (this.#waitingHead < this.#waiting.length && this.#hasCapacity()) {
-      const proposal = this.#waiting[this.#waitingHead];
-      this.#waitingHead += 1;
+    while (this.#waitingHeadIndex < this.#waitingProposals.length && this.#hasCapacity()) {
+      const proposal = this.#waitingProposals[this.#waitingHeadIndex];
+      this.#waitingHeadIndex += 1;
       if (proposal === undefined || proposal.isOver) continue;
       this.#lastSequence += 1;
-      this.#inflight.set(this.#lastSequence, proposal);
+      this.#inflightBySequence.set(this.#lastSequence, proposal);
       const dataBytes = SESSION_OVERHEAD_BYTES + proposal.command.length;
       this.#inflightBytes += dataBytes;
       bytes += dataBytes;
@@ -157,10 +157,10 @@ export class ReplicaProposals {
     this.#encode(session, taken, bytes, nowUs, commands);
     // Discard the consumed front of the queue when it is all consumed or has grown long. Under
     // steady load the queue never empties, so waiting for that would leak memory.
-    const isQueueDrained = this.#waitingHead === this.#waiting.length;
-    if (!isQueueDrained && this.#waitingHead < CONSUMED_PREFIX_MAX) return;
-    this.#waiting = this.#waiting.slice(this.#waitingHead);
-    this.#waitingHead = 0;
+    const isQueueDrained = this.#waitingHeadIndex === this.#waitingProposals.length;
+    if (!isQueueDrained && this.#waitingHeadIndex < CONSUMED_PREFIX_MAX) return;
+    this.#waitingProposals = this.#waitingProposals.slice(this.#waitingHeadIndex);
+    this.#waitingHeadIndex = 0;
   }
 
   /**
@@ -208,7 +208,7 @@ export class ReplicaProposals {
   #oldestSequence(): number {
     while (
       this.#oldestSequenceCursor <= this.#lastSequence &&
-      !this.#inflight.has(this.#oldestSequenceCursor)
+      !this.#inflightBySequence.has(this.#oldestSequenceCursor)
     )
       this.#oldestSequenceCursor += 1;
     return this.#oldestSequenceCursor;
@@ -220,14 +220,14 @@ export class ReplicaProposals {
    * Returns the id of our pending request that a log entry's bytes belong to. Returns null if the
    * entry is another host's, or if we no longer wait for it.
    */
-  requestOf(data: Uint8Array): number | null {
+  pendingRequestIdOf(data: Uint8Array): number | null {
     if (this.#sessionId === null) {
-      return this.#openSessionRequest !== null && isEqual(data, this.#openSessionRequest.data)
+      return this.#openSessionRequest !== null && areBytesEqual(data, this.#openSessionRequest.data)
         ? OPEN_SESSION_REQUEST_ID
         : null;
     }
     const sequence = peekSequence(this.#sessionId, data);
-    return sequence !== null && this.#inflight.has(sequence) ? sequence : null;
+    return sequence !== null && this.#inflightBySequence.has(sequence) ? sequence : null;
   }
 
   onOutcome(requestId: number, outcome: ProposalOutcome): void {
@@ -237,7 +237,7 @@ export class ReplicaProposals {
       this.#openSessionRequest = null;
       return;
     }
-    const proposal = this.#inflight.get(requestId);
+    const proposal = this.#inflightBySequence.get(requestId);
     // The command is in the log more than once and was answered already.
     if (proposal === undefined) return;
     if (outcome.kind === 'ran') {
@@ -245,14 +245,14 @@ export class ReplicaProposals {
       return proposal.done(succeeded(outcome.answer));
     }
     assert(outcome.kind === 'unknownSession', `command ${requestId} is run, not ${outcome.kind}`);
-    this.#sessionLost();
+    this.#onSessionLost();
   }
 
-  #sessionLost(): void {
+  #onSessionLost(): void {
     this.#sessionId = null;
     this.#openSessionRequest = null;
     const proposalsToRetry: Proposal[] = [];
-    for (const [sequence, proposal] of this.#inflight) {
+    for (const [sequence, proposal] of this.#inflightBySequence) {
       if (!proposal.isOvertakenBySnapshot) {
         proposalsToRetry.push(proposal);
         continue;
@@ -263,22 +263,25 @@ export class ReplicaProposals {
       const hint = 'Check whether the command took effect before you repeat it.';
       proposal.done(failed(new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint })));
     }
-    this.#inflight.clear();
+    this.#inflightBySequence.clear();
     this.#inflightBytes = 0;
     this.#hasUnsent = false;
     this.#lastSequence = 0;
     this.#oldestSequenceCursor = 1;
-    this.#waiting = [...proposalsToRetry, ...this.#waiting.slice(this.#waitingHead)];
-    this.#waitingHead = 0;
+    this.#waitingProposals = [
+      ...proposalsToRetry,
+      ...this.#waitingProposals.slice(this.#waitingHeadIndex),
+    ];
+    this.#waitingHeadIndex = 0;
   }
 
   /** The leader did not append the command. It is marked for resending, unless it is too large. */
-  rejected(requestId: number, code: ForwardRejection): void {
+  onRejected(requestId: number, code: ForwardRejection): void {
     if (requestId === OPEN_SESSION_REQUEST_ID) {
       if (this.#openSessionRequest !== null) this.#openSessionRequest.sentUs = null;
       return;
     }
-    const proposal = this.#inflight.get(requestId);
+    const proposal = this.#inflightBySequence.get(requestId);
     if (proposal === undefined) return;
     if (code === 'tooLarge') {
       this.#end(requestId, proposal);
@@ -291,15 +294,15 @@ export class ReplicaProposals {
   /**
    * Marks all unanswered commands for resending. A leader change or broken link may have lost them.
    */
-  sendAgain(): void {
-    this.silentSince(Number.POSITIVE_INFINITY);
+  markAllForResend(): void {
+    this.markForResendUpTo(Number.POSITIVE_INFINITY);
   }
 
   /** Unanswered commands that were sent at or before `sentUs` are to be sent again. */
-  silentSince(sentUs: number): void {
+  markForResendUpTo(sentUs: number): void {
     const opening = this.#openSessionRequest;
     if (opening?.sentUs != null && opening.sentUs <= sentUs) opening.sentUs = null;
-    for (const proposal of this.#inflight.values()) {
+    for (const proposal of this.#inflightBySequence.values()) {
       if (proposal.sentUs === null || proposal.sentUs > sentUs) continue;
       proposal.sentUs = null;
       this.#hasUnsent = true;
@@ -310,20 +313,20 @@ export class ReplicaProposals {
    * Call after installing a snapshot. Our commands in flight may have run in the entries that it
    * skipped, so they are marked as possibly executed, and resent.
    */
-  isOvertakenBySnapshot(): void {
-    for (const proposal of this.#inflight.values()) proposal.isOvertakenBySnapshot = true;
-    this.sendAgain();
+  onSnapshotInstalled(): void {
+    for (const proposal of this.#inflightBySequence.values()) proposal.isOvertakenBySnapshot = true;
+    this.markAllForResend();
   }
 
   expire(nowUs: number, error: () => DwcpError): void {
-    for (let at = this.#waitingHead; at < this.#waiting.length; at += 1) {
-      const proposal = this.#waiting[at];
+    for (let at = this.#waitingHeadIndex; at < this.#waitingProposals.length; at += 1) {
+      const proposal = this.#waitingProposals[at];
       if (proposal !== undefined && hasExpired(proposal, nowUs)) {
-        this.#forget(proposal);
+        this.#markFinished(proposal);
         proposal.done(failed(error()));
       }
     }
-    for (const [sequence, proposal] of this.#inflight) {
+    for (const [sequence, proposal] of this.#inflightBySequence) {
       if (!hasExpired(proposal, nowUs)) continue;
       this.#end(sequence, proposal);
       proposal.done(failed(error()));
@@ -332,27 +335,30 @@ export class ReplicaProposals {
 
   /** Fails all pending proposals with `error`. */
   close(error: DwcpError): void {
-    const all = [...this.#inflight.values(), ...this.#waiting.slice(this.#waitingHead)];
-    this.#inflight.clear();
+    const all = [
+      ...this.#inflightBySequence.values(),
+      ...this.#waitingProposals.slice(this.#waitingHeadIndex),
+    ];
+    this.#inflightBySequence.clear();
     this.#inflightBytes = 0;
-    this.#waiting = [];
-    this.#waitingHead = 0;
+    this.#waitingProposals = [];
+    this.#waitingHeadIndex = 0;
     for (const proposal of all) {
       if (proposal.isOver) continue;
-      this.#forget(proposal);
+      this.#markFinished(proposal);
       proposal.done(failed(error));
     }
   }
 
   #end(sequence: number, proposal: Proposal): void {
-    this.#inflight.delete(sequence);
+    this.#inflightBySequence.delete(sequence);
     this.#inflightBytes -= proposal.data.length;
-    this.#forget(proposal);
+    this.#markFinished(proposal);
   }
 
-  #forget(proposal: Proposal): void {
+  #markFinished(proposal: Proposal): void {
     proposal.isOver = true;
-    this.#count -= 1;
+    this.#pendingCount -= 1;
     this.#bytes -= proposal.command.length;
   }
 }
@@ -364,7 +370,7 @@ function hasExpired({ isOver, deadlineUs }: Proposal, nowUs: number): boolean {
   return !isOver && deadlineUs !== null && deadlineUs <= nowUs;
 }
 
-function isEqual(a: Uint8Array, b: Uint8Array): boolean {
+function areBytesEqual(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && a.every((byte, at) => byte === b[at]);
 }
 

@@ -65,7 +65,7 @@ export class ReplicaReads {
     read.done(succeeded(point));
   }
 
-  rejected(requestId: number): void {
+  onRejected(requestId: number): void {
     const read = this.#pendingReads.get(requestId);
     if (read === undefined) return;
     this.#pendingReads.delete(requestId);
@@ -83,10 +83,10 @@ export class ReplicaReads {
       this.#pendingReads.delete(requestId);
       read.done(failed(error()));
     }
-    const due = this.#rejectedReads.filter((read) => hasExpired(read, nowUs));
-    if (due.length === 0) return;
+    const expiredReads = this.#rejectedReads.filter((read) => hasExpired(read, nowUs));
+    if (expiredReads.length === 0) return;
     this.#rejectedReads = this.#rejectedReads.filter((read) => !hasExpired(read, nowUs));
-    for (const { done } of due) done(failed(error()));
+    for (const { done } of expiredReads) done(failed(error()));
   }
 
   close(error: DwcpError): void {

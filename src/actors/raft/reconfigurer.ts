@@ -41,7 +41,7 @@ export class Reconfigurer {
   }
 
   /** Whether the replicated list of hosts and their roles has changed since the last call. */
-  takeChange(): boolean {
+  takeHostTableChange(): boolean {
     const { version } = this.#options.machine.hosts;
     const hasChanged = version !== this.#seenHostTableVersion;
     this.#seenHostTableVersion = version;

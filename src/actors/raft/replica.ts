@@ -91,7 +91,7 @@ class Replica {
   /** Drives configuration changes. Null if the membership is fixed. */
   readonly #reconfigurer: Reconfigurer | null;
   readonly #retryUs: number;
-  readonly #messageBytes: number;
+  readonly #messageBytesMax: number;
   readonly #queuedInputs: Input[] = [];
   readonly #peersWithLoggedRefusal = new Set<string>();
   #phase: ReplicaStatus['phase'] = 'loading';
@@ -124,7 +124,7 @@ class Replica {
       makeNonce((count) => random.bytes(count)),
     );
     this.#reads = new ReplicaReads(proposalLimits.waiting);
-    this.#messageBytes = limits.messageBytes;
+    this.#messageBytesMax = limits.messageBytes;
     this.#guard = new ReplicaGuard(log.restored);
     this.#statusReporter = new ReplicaStatusReporter(
       options,
@@ -145,7 +145,7 @@ class Replica {
     const restored = { ...log.restored, appliedIndex: snapshot.index };
     const stream = random.stream(`raft ${options.group}`);
     this.#raft = createRaft({ id, restored, random: stream, timing, limits });
-    options.onTail?.(() => this.#machine.tail(this.#raft));
+    options.onTail?.(() => this.#machine.unappliedLogTail(this.#raft));
     this.#retirement = new ReplicaRetirement(options, this.#raft.status);
     const encode = (): ReturnType<ReplicaMachine['encode']> => this.#machine.encode();
     const status = { status: this.#raft.status, leader: () => this.#leaderName() };
@@ -168,12 +168,12 @@ class Replica {
   receive(message: ReplicaMessage, context: ReplicaContext): void {
     this.#context = context;
     this.#handleMessage(message, context);
-    if (this.#phase === 'running') this.#plan(context);
+    if (this.#phase === 'running') this.#scheduleFlushAndTick(context);
     this.#context = null;
   }
 
   close(): void {
-    this.#answerAll(replicaStoppedError(this.#options.group));
+    this.#failPendingRequests(replicaStoppedError(this.#options.group));
     this.#options.log.log.close(() => {});
   }
 
@@ -188,9 +188,9 @@ class Replica {
       case 'status':
         return message.done(succeeded(this.#status(context)));
       case 'linkUp':
-        return this.#linkUp(message.peer);
+        return this.#onLinkUp(message.peer);
       case 'linkDown':
-        return this.#linkDown(message.peer);
+        return this.#onLinkDown(message.peer);
       case 'envelope':
         return this.#onEnvelope(message, context);
       case 'loaded':
@@ -236,7 +236,7 @@ class Replica {
     const input = this.#reads.add(guarantee, deadlineUs(timeoutMs, context.nowUs()), done);
     if (input === null) return;
     if (this.#phase === 'running') this.#step(input);
-    else this.#reads.rejected(input.requestId);
+    else this.#reads.onRejected(input.requestId);
   }
 
   #transferLeadership({ to, done }: MessageOf<'transferLeadership'>): void {
@@ -254,19 +254,19 @@ class Replica {
     this.#step({ type: 'transferLeadership', to: id });
   }
 
-  #linkUp(peer: string): void {
+  #onLinkUp(peer: string): void {
     const id = this.#replicaNumbers.idOf(peer);
     // Proposals that were sent while the link was down are lost.
-    if (id === this.#leader) this.#proposals.sendAgain();
+    if (id === this.#leader) this.#proposals.markAllForResend();
     // The peer may have restarted, and would hear of a resting leader only after the rest.
     if (id !== undefined && this.#phase === 'running') this.#step(WAKE_INPUT);
     this.#sendHostNumbers([peer]);
   }
 
-  #linkDown(peer: string): void {
+  #onLinkDown(peer: string): void {
     const id = this.#replicaNumbers.idOf(peer);
     if (id === undefined || this.#phase !== 'running') return;
-    this.#statusReporter.lost(peer);
+    this.#statusReporter.forgetContact(peer);
     this.#step({ type: 'unreachable', id });
     this.#reportStatus();
   }
@@ -282,13 +282,13 @@ class Replica {
     const { group } = this.#options;
     const decoded = decodeRaft(envelope, { group, peer: id, self: this.#id });
     if (decoded.ok && decoded.value?.type === 'proposals' && decoded.value.relayed) {
-      return this.#relay(decoded.value.proposals, context);
+      return this.#relayToLeader(decoded.value.proposals, context);
     }
     if (id === NON_MEMBER_ID || !this.#replicaNumbers.isVoterOrLearner(id)) {
       return this.#refuse(peer, 'its sender is not a member of the cluster');
     }
     if (raftHosts?.group === group) {
-      if (this.#retirement.onReleaseNotice(id, raftHosts)) this.#reportStatus();
+      if (this.#retirement.onRemovalNotice(id, raftHosts)) this.#reportStatus();
       return this.#replicaNumbers.recordReportedHosts(raftHosts.hosts ?? []);
     }
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message);
@@ -303,7 +303,7 @@ class Replica {
     }
     if (payload.type === 'rejections') {
       for (const { requestId, code } of payload.rejections) {
-        this.#proposals.rejected(requestId, code);
+        this.#proposals.onRejected(requestId, code);
       }
       return;
     }
@@ -314,7 +314,7 @@ class Replica {
    * Passes commands from a non-voting host on to the leader. They are dropped if there is no
    * leader, because that host resends them until they are applied.
    */
-  #relay(commands: readonly Command[], context: ReplicaContext): void {
+  #relayToLeader(commands: readonly Command[], context: ReplicaContext): void {
     const leader = this.#leader;
     if (leader === this.#id) this.#proposeAll(NON_MEMBER_ID, commands, context);
     else if (leader !== null) {
@@ -387,7 +387,7 @@ class Replica {
         this.#guard.sent(effect.message);
         return this.#disk.send(effect);
       case 'apply':
-        this.#feed.committed(effect.entries);
+        this.#feed.onEntriesCommitted(effect.entries);
         return this.#machine.work(effect);
       case 'restore':
         this.#feed.restored(effect.snapshot.index);
@@ -406,19 +406,23 @@ class Replica {
         return;
       case 'proposalRejected':
         if (effect.requestId === RECONFIGURATION_REQUEST_ID) return;
-        return this.#batch.rejected(effect.requestId, effect.code);
+        return this.#batch.recordRejection(effect.requestId, effect.code);
       case 'readReady': {
         const { requestId, index, guarantee } = effect;
         return this.#reads.ready(requestId, { index, guarantee });
       }
       case 'readRejected':
-        return this.#reads.rejected(effect.requestId);
+        return this.#reads.onRejected(effect.requestId);
       case 'roleChanged':
-        return this.#roleChanged(effect);
+        return this.#onRoleChanged(effect);
       case 'configurationChanged':
         return this.#reportStatus();
       case 'transferEnded':
-        return this.#leadershipTransfer.ended(this.#nameOf(effect.to), effect.ok, effect.reason);
+        return this.#leadershipTransfer.ended(
+          this.#replicaNameOf(effect.to),
+          effect.ok,
+          effect.reason,
+        );
       case 'halted':
         return this.#onHalted(effect.reason);
     }
@@ -432,13 +436,13 @@ class Replica {
 
   #onWritten({ write, ordinal, outcome }: MessageOf<'written'>): void {
     if (!outcome.ok) return this.#fail(outcome.error);
-    const token = this.#disk.completed(write, ordinal);
+    const token = this.#disk.onWriteCompleted(write, ordinal);
     if (token !== null) this.#step({ type: 'persisted', token });
   }
 
-  #roleChanged({ role, term, leader, reason }: Extract<Effect, { type: 'roleChanged' }>): void {
+  #onRoleChanged({ role, term, leader, reason }: Extract<Effect, { type: 'roleChanged' }>): void {
     this.#leader = leader;
-    this.#proposals.sendAgain();
+    this.#proposals.markAllForResend();
     for (const input of leader === null ? [] : this.#reads.retryRejected()) this.#step(input);
     const { group, report } = this.#options;
     report?.({ group, role, term, leader: this.#leaderName(), reason }, 'the role changed');
@@ -446,7 +450,7 @@ class Replica {
     this.#reportStatus();
   }
 
-  #nameOf(id: number): string {
+  #replicaNameOf(id: number): string {
     return this.#statusReporter.hostOf(id) ?? `replica ${id}`;
   }
 
@@ -472,7 +476,7 @@ class Replica {
     if (this.#phase === 'running') this.#step({ type: 'applied', index });
     this.#options.onApplied?.(index);
     if (this.#phase === 'running' && this.#retirement.applied()) this.#reportStatus();
-    if (this.#reconfigurer?.takeChange() !== true) return;
+    if (this.#reconfigurer?.takeHostTableChange() !== true) return;
     this.#scheduleReconfiguration();
     this.#sendHostNumbers(this.#replicaNumbers.members());
   }
@@ -504,7 +508,7 @@ class Replica {
   // ---- batching, timeouts, halting --------------------------------------------------------------
 
   /** After each message, schedules a flush if output is ready, and a tick if requests wait. */
-  #plan(context: ReplicaContext): void {
+  #scheduleFlushAndTick(context: ReplicaContext): void {
     const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
     if ((isReady || this.#outbox.holds || this.#feed.hasNewEntries) && !this.#isFlushQueued) {
       this.#isFlushQueued = true;
@@ -518,7 +522,8 @@ class Replica {
 
   #flush(context: ReplicaContext): void {
     this.#isFlushQueued = false;
-    if (this.#leader !== null) this.#sendOwn(this.#leader, this.#proposals.take(context.nowUs()));
+    if (this.#leader !== null)
+      this.#sendOwnProposals(this.#leader, this.#proposals.take(context.nowUs()));
     if (this.#batch.count > 0) this.#proposeBatch();
     this.#outbox.release();
     if (this.#feed.hasNewEntries) this.#feed.flush();
@@ -528,14 +533,14 @@ class Replica {
     this.#step({ type: 'propose', commands: this.#batch.commands });
     for (const [origin, rejected] of this.#batch.end()) {
       if (origin === this.#id) {
-        for (const { requestId, code } of rejected) this.#proposals.rejected(requestId, code);
+        for (const { requestId, code } of rejected) this.#proposals.onRejected(requestId, code);
       } else if (origin !== NON_MEMBER_ID) {
         this.#sendTo(origin, encodeRejections(this.#options.group, this.#leader, rejected));
       }
     }
   }
 
-  #sendOwn(leader: number, commands: readonly Command[]): void {
+  #sendOwnProposals(leader: number, commands: readonly Command[]): void {
     if (leader === this.#id) {
       for (const command of commands) this.#batch.add(leader, command);
       return;
@@ -543,7 +548,7 @@ class Replica {
     for (const envelope of packForwardedCommands(
       this.#options.group,
       commands,
-      this.#messageBytes,
+      this.#messageBytesMax,
     )) {
       this.#sendTo(leader, envelope);
     }
@@ -562,7 +567,7 @@ class Replica {
     this.#proposals.expire(nowUs, error);
     this.#reads.expire(nowUs, error);
     // Resend unanswered proposals, unless we lead: a leader's own entries cannot get lost.
-    if (this.#leader !== this.#id) this.#proposals.silentSince(nowUs - this.#retryUs);
+    if (this.#leader !== this.#id) this.#proposals.markForResendUpTo(nowUs - this.#retryUs);
     for (const input of this.#reads.retryRejected()) this.#step(input);
   }
 
@@ -588,13 +593,13 @@ class Replica {
     this.#haltReason = `this host's consensus service has stopped: ${reason}`;
     for (const timer of ['election', 'heartbeat', 'tick', 'seats'])
       this.#currentContext.cancelTimer(timer);
-    this.#answerAll(haltedError(this.#haltReason));
+    this.#failPendingRequests(haltedError(this.#haltReason));
     const { group, report } = this.#options;
     report?.({ group, reason }, 'the replica has stopped');
     this.#reportStatus();
   }
 
-  #answerAll(error: DwcpError): void {
+  #failPendingRequests(error: DwcpError): void {
     this.#proposals.close(error);
     this.#reads.close(error);
     this.#leadershipTransfer.close(error);

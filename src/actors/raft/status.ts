@@ -15,27 +15,27 @@ const SILENCE_MAX_ELECTION_TIMEOUTS = 8;
 
 export class ReplicaStatusReporter {
   readonly #options: ReplicaOptions;
-  readonly #numbers: ReplicaNumbers;
-  readonly #lastContactUs = new Map<string, number>();
+  readonly #replicaNumbers: ReplicaNumbers;
+  readonly #lastContactUsByHost = new Map<string, number>();
   readonly #silenceMaxUs: number;
 
   constructor(options: ReplicaOptions, numbers: ReplicaNumbers, electionUs: number) {
     this.#options = options;
-    this.#numbers = numbers;
+    this.#replicaNumbers = numbers;
     this.#silenceMaxUs = SILENCE_MAX_ELECTION_TIMEOUTS * electionUs;
   }
 
   /** Null if this replica does not know which host has that number. */
   hostOf(id: number): string | null {
-    return this.#numbers.hostOf(id);
+    return this.#replicaNumbers.hostOf(id);
   }
 
   recordContact(host: string, nowUs: number): void {
-    this.#lastContactUs.set(host, nowUs);
+    this.#lastContactUsByHost.set(host, nowUs);
   }
 
-  lost(host: string): void {
-    this.#lastContactUs.delete(host);
+  forgetContact(host: string): void {
+    this.#lastContactUsByHost.delete(host);
   }
 
   status(
@@ -76,7 +76,7 @@ export class ReplicaStatusReporter {
 
   #isMissing(host: string, nowUs: number): boolean {
     if (host === this.#options.self) return false;
-    const lastContactUs = this.#lastContactUs.get(host);
+    const lastContactUs = this.#lastContactUsByHost.get(host);
     return lastContactUs === undefined || nowUs - lastContactUs > this.#silenceMaxUs;
   }
 }
@@ -104,8 +104,8 @@ function problemOf(
   const unreachableText = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} unreachable`;
   const isReachable = (host: string): boolean => !missing.includes(host);
   // During a change of voters, the old ones and the new ones each need a majority.
-  const short = voterSets.find((voters) => !hasMajority(voters, isReachable));
-  if (short === undefined) return `no leader is elected yet; ${unreachableText}`;
-  const reachableCount = short.filter(isReachable).length;
-  return `no quorum: ${unreachableText}, and ${reachableCount} of ${short.length} voters are not enough`;
+  const setWithoutQuorum = voterSets.find((voters) => !hasMajority(voters, isReachable));
+  if (setWithoutQuorum === undefined) return `no leader is elected yet; ${unreachableText}`;
+  const reachableCount = setWithoutQuorum.filter(isReachable).length;
+  return `no quorum: ${unreachableText}, and ${reachableCount} of ${setWithoutQuorum.length} voters are not enough`;
 }

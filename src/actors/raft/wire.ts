@@ -41,10 +41,10 @@ export function replicaPath(group: string): string {
 export function encodeProposals(
   group: string,
   proposals: readonly dwcp.IRaftProposal[],
-  relayed = false,
+  isRelayed = false,
 ): dwcp.IEnvelope {
   const path = replicaPath(group);
-  const raftProposals = { group, proposals: proposals as never[], relayed };
+  const raftProposals = { group, proposals: proposals as never[], relayed: isRelayed };
   return { from: path, to: path, raftProposals };
 }
 

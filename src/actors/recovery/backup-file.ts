@@ -8,9 +8,9 @@ import type { Clock } from '../../ports/clock.ts';
 import type { VmRules } from '../../ports/placement.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
-import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
+import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
-import { inSlices, mapEach } from '../../util/slices.ts';
+import { mapInterruptibly, runInSlices } from '../../util/slices.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
@@ -66,15 +66,15 @@ export function* encodeBackup(
 ): Steps<readonly string[]> {
   const format = content.documents === undefined ? BACKUP_FORMAT : FORMAT_WITH_DOCUMENTS;
   const file = { format, sha256: yield* checksum(content, tools), content };
-  const parts = mapEach(stringifyInParts(file, JSON_OUTLINE_DEPTH, '  '), (part) => part);
-  return [...(yield* inSlices(tools.clock, parts)), '\n'];
+  const parts = mapInterruptibly(stringifyInParts(file, JSON_OUTLINE_DEPTH, '  '), (part) => part);
+  return [...(yield* runInSlices(tools.clock, parts)), '\n'];
 }
 
 /** Throws a `DwcpError` unless the whole file is sound. */
 export function* decodeBackup(parts: readonly string[], tools: BackupTools): Steps<BackupContent> {
   const [first = '', ...rest] = parts.filter((part) => part !== '');
   const parsing = parseJsonParts([first.replace(/^\uFEFF/, ''), ...rest], JSON_OUTLINE_DEPTH);
-  const file = backupFileSchema.safeParse(yield* inSlices(tools.clock, parsing)).data;
+  const file = backupFileSchema.safeParse(yield* runInSlices(tools.clock, parsing)).data;
   if (file === undefined) throw unusableBackupError('it is truncated, or is no backup of dwcp');
   if (file.format !== BACKUP_FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
     throw unusableBackupError('another release of dwcp wrote it');
@@ -85,8 +85,10 @@ export function* decodeBackup(parts: readonly string[], tools: BackupTools): Ste
     );
   }
   const saved = validate(backupContentSchema, file.content, []);
-  const vms = mapEach(saved.vms.entries(), ([at, vm]) => validate(vmSchema, vm, ['vms', at]));
-  return { ...saved, vms: yield* inSlices(tools.clock, vms) };
+  const vms = mapInterruptibly(saved.vms.entries(), ([at, vm]) =>
+    validate(vmSchema, vm, ['vms', at]),
+  );
+  return { ...saved, vms: yield* runInSlices(tools.clock, vms) };
 }
 
 function validate<T>(schema: z.ZodType<T>, value: unknown, path: readonly PropertyKey[]): T {
@@ -106,7 +108,7 @@ export function portableDefinition(
   const { spec, disks: _, unconfirmed: __, ...rest } = definition;
   const history = facts.machine.histories.get(vm);
   if (spec.kind === 'libvirt') {
-    const host = homeOf(spec, history) ?? spec.host;
+    const host = homeHostOf(spec, history) ?? spec.host;
     return { ...rest, spec: { ...spec, host, epoch: 0, currentAt: undefined } };
   }
   const host = hostWithCurrentDisks(vm, definition, facts);
@@ -120,10 +122,10 @@ export function portableDefinition(
 
 function* checksum(content: unknown, { digest, clock }: BackupTools): Steps<string> {
   const utf8 = new TextEncoder();
-  const encoding = mapEach(stringifyInParts(content, JSON_OUTLINE_DEPTH - 1, ''), (part) =>
+  const encoding = mapInterruptibly(stringifyInParts(content, JSON_OUTLINE_DEPTH - 1, ''), (part) =>
     utf8.encode(part),
   );
-  const parts = yield* inSlices(clock, encoding);
+  const parts = yield* runInSlices(clock, encoding);
   return yield* call<string>((done) => hashParts(digest, parts, (sum) => done(succeeded(sum))));
 }
 

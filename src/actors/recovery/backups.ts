@@ -8,8 +8,8 @@ import { hasHadIdentity } from '../../protocols/recovery/record.ts';
 import { undefinedVmError, upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { inSlices, mapEach } from '../../util/slices.ts';
-import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
+import { mapInterruptibly, runInSlices } from '../../util/slices.ts';
+import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
@@ -30,7 +30,7 @@ export interface BackupDependencies
   readonly applied: AppliedLog;
   readonly wallMs: () => number;
   /** The members whose release would start an unconfirmed VM. */
-  readonly unsafeHosts: () => readonly string[];
+  readonly hostsTooOldToRestore: () => readonly string[];
 }
 
 type DeferredWrite = (done: Completion<void>) => void;
@@ -60,7 +60,8 @@ export class Backups {
 
   /** Works without a quorum too, which is when a backup is needed most. */
   takeInParts(done: Completion<BackupInParts>): void {
-    const take = (isCurrent: boolean): void => runPlainSteps(this.#backup(isCurrent), done);
+    const take = (isCurrent: boolean): void =>
+      runStepsWithoutClock(this.#takeBackup(isCurrent), done);
     if (this.#dependencies.applied.group().leader === null) take(false);
     else this.#definitions.catchUp(({ ok }) => take(ok));
   }
@@ -74,7 +75,7 @@ export class Backups {
     documents: DwcpNode['documents'] | null,
     done: Completion<RestoreReport>,
   ): void {
-    runPlainSteps(this.#accept(text), (saved) => {
+    runStepsWithoutClock(this.#decodeAndCheckBackup(text), (saved) => {
       if (!saved.ok) return done(saved);
       const { machine } = this.#dependencies.applied;
       const rules = new Shelf(this.#dependencies, RULES_DOCUMENT_KIND);
@@ -108,10 +109,10 @@ export class Backups {
 
   confirm(requestedVms: readonly string[] | null, done: Completion<readonly string[]>): void {
     const definitions = this.#definitions;
-    runPlainSteps(this.#catchUp(), (caughtUp) => {
+    runStepsWithoutClock(this.#catchUp(), (caughtUp) => {
       if (!caughtUp.ok) return done(caughtUp);
-      const unknown = requestedVms?.find((vm) => definitions.get(vm) === null);
-      if (unknown !== undefined) return done(failed(undefinedVmError(unknown)));
+      const unknownVm = requestedVms?.find((vm) => definitions.get(vm) === null);
+      if (unknownVm !== undefined) return done(failed(undefinedVmError(unknownVm)));
       const vms = (requestedVms ?? [...definitions.all().keys()]).filter(
         (vm) => definitions.get(vm)?.unconfirmed !== undefined,
       );
@@ -132,11 +133,11 @@ export class Backups {
 
   *#catchUp(): Steps<void> {
     yield* call<void>((done) => this.#definitions.catchUp(done));
-    yield* inSlices(this.#dependencies.clock, this.#definitions.parseAll());
+    yield* runInSlices(this.#dependencies.clock, this.#definitions.parseAll());
   }
 
   /** Throws unless this cluster may take the backup. */
-  *#accept(text: string | readonly string[]): Steps<BackupContent> {
+  *#decodeAndCheckBackup(text: string | readonly string[]): Steps<BackupContent> {
     const saved = yield* decodeBackup(typeof text === 'string' ? [text] : text, this.#dependencies);
     yield* this.#catchUp();
     const refusal = this.#refusal(saved);
@@ -179,9 +180,9 @@ export class Backups {
     else done(succeeded(undefined));
   }
 
-  *#backup(isCurrent: boolean): Steps<BackupInParts> {
+  *#takeBackup(isCurrent: boolean): Steps<BackupInParts> {
     const { self, applied, lastImageEpoch, clock, wallMs } = this.#dependencies;
-    const machine = isCurrent ? applied.machine : applied.lastState();
+    const machine = isCurrent ? applied.machine : applied.stateAtLogEnd();
     if (!isCurrent && applied.end().lastIndex === 0) throw noLogCopyError(self);
     const dependencies = { ...this.#dependencies, applied: { machine } };
     const [definitions, rules] = [
@@ -190,13 +191,15 @@ export class Backups {
     ];
     const names = [...new Set([...definitions.names(), ...rules.names()])].sort();
     // The log may advance between two VMs, but a definition and its history are of one moment.
-    const reading = mapEach(names, (vm) => {
+    const reading = mapInterruptibly(names, (vm) => {
       const definition = definitions.get(vm);
       const saved =
         definition && portableDefinition(vm, definition, { self, machine, lastImageEpoch });
       return { vm, definition: saved, rules: rules.get(vm) };
     });
-    const vms = (yield* inSlices(clock, reading)).filter((each) => each.definition ?? each.rules);
+    const vms = (yield* runInSlices(clock, reading)).filter(
+      (each) => each.definition ?? each.rules,
+    );
     const saved = { cluster: machine.upgrade.identity ?? '', takenAtMs: wallMs(), vms };
     const documents = savedDocuments(machine.collections.byKey);
     const hasDocuments = documents.length > 0;
@@ -212,11 +215,11 @@ export class Backups {
   }
 
   #refusal({ cluster, vms }: BackupContent): DwcpError | null {
-    const { applied, unsafeHosts } = this.#dependencies;
+    const { applied, hostsTooOldToRestore } = this.#dependencies;
     const { machine } = applied;
-    const unsafe = unsafeHosts();
-    if (unsafe.length > 0) return olderReleaseError(unsafe);
-    if (!machine.isUpgraded) return upgradeRequiredRefusal('restoring a backup', machine);
+    const tooOldHosts = hostsTooOldToRestore();
+    if (tooOldHosts.length > 0) return olderReleaseError(tooOldHosts);
+    if (!machine.hasReachedFormat3) return upgradeRequiredRefusal('restoring a backup', machine);
     if (hasHadIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));
     const existingVms = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>
@@ -249,7 +252,7 @@ function writeInBatches(
     };
     for (const write of batch) write(written);
   };
-  runPlainSteps(callEach(batches, writeBatch), (batchesOutcome) => {
+  runStepsWithoutClock(callEach(batches, writeBatch), (batchesOutcome) => {
     const error = batchesOutcome.ok ? consentError : batchesOutcome.error;
     done(error === null ? succeeded(undefined) : failed(error));
   });

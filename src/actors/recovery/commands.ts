@@ -18,7 +18,7 @@ import { type RejoinerDependencies, rejoinerActor } from './rejoiner.ts';
 export interface RecoveryDependencies
   extends Omit<RecovererDependencies, 'send' | 'directoryId'>,
     Omit<RejoinerDependencies, 'isJoined'>,
-    Omit<BackupDependencies, 'unsafeHosts'> {
+    Omit<BackupDependencies, 'hostsTooOldToRestore'> {
   readonly boot: OpenedGroup['boot'];
   readonly links: PeerLinks;
   readonly router: Router;
@@ -44,9 +44,9 @@ export class RecoveryCommands {
   constructor(host: ActorHost, dependencies: RecoveryDependencies) {
     const { boot, links, router, members } = dependencies;
     this.#dependencies = dependencies;
-    const unsafeHosts = () =>
+    const hostsTooOldToRestore = () =>
       members().flatMap((each) => (startsUnconfirmedVms(each) ? each.host : []));
-    this.backups = new Backups({ ...dependencies, unsafeHosts });
+    this.backups = new Backups({ ...dependencies, hostsTooOldToRestore });
     this.#recoverer = host.spawn(
       recovererActor({
         ...dependencies,
@@ -71,7 +71,7 @@ export class RecoveryCommands {
     const { drains, commands, members } = this.#dependencies;
     const host = outcomeOf(() => validateInput(nodeId, 'the host', input));
     if (!host.ok) return done(host);
-    drains.closeWitness(host.value, (closed) => {
+    drains.markAsWitness(host.value, (closed) => {
       if (!closed.ok) return done(closed);
       commands.changeGroup({ type: 'add', host: host.value }, (added) => {
         done(added.ok ? succeeded(members()) : added);

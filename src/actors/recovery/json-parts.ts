@@ -8,12 +8,12 @@ import type { InterruptibleWork } from '../../util/slices.ts';
 /** The parts of `JSON.stringify(value, null, indent)`, where `value` is plain data. */
 export function* stringifyInParts(
   value: unknown,
-  levels: number,
+  outlineDepth: number,
   indent: string,
   newline: string = indent && '\n',
 ): Generator<string, void> {
   const isList = Array.isArray(value);
-  const entries = levels > 0 && isContainer(value) ? Object.entries(value) : [];
+  const entries = outlineDepth > 0 && isContainer(value) ? Object.entries(value) : [];
   const definedEntries = entries.filter(([, each]) => each !== undefined);
   if (definedEntries.length === 0) {
     const text = JSON.stringify(value, null, indent);
@@ -23,19 +23,19 @@ export function* stringifyInParts(
   for (const [key, each] of definedEntries) {
     const label = isList ? '' : `${JSON.stringify(key)}:${indent && ' '}`;
     yield `${separator}${newline}${indent}${label}`;
-    yield* stringifyInParts(each, levels - 1, indent, newline + indent);
+    yield* stringifyInParts(each, outlineDepth - 1, indent, newline + indent);
     separator = ',';
   }
   yield `${newline}${isList ? ']' : '}'}`;
 }
 
 /**
- * Parses the concatenated parts, and returns null unless they are JSON. Each object or array
- * below `levels` is parsed by itself, and has `[INDEX]` in its place in the remaining outline.
+ * Parses the concatenated parts, and returns null unless they are JSON. Each object or array below
+ * `outlineDepth` is parsed by itself, and has `[INDEX]` in its place in the remaining outline.
  */
 export function* parseJsonParts(
   parts: Iterable<string>,
-  levels: number,
+  outlineDepth: number,
 ): InterruptibleWork<unknown> {
   const innerValues: unknown[] = [];
   const structuralChars = /["\\[\]{}]/g;
@@ -49,15 +49,15 @@ export function* parseJsonParts(
       structuralChars.lastIndex = next
     ) {
       next = structuralChars.lastIndex;
-      const mark = part[next - 1];
-      if (mark === '"') isInString = !isInString;
-      else if (mark === '\\') next += 1;
+      const structuralChar = part[next - 1];
+      if (structuralChar === '"') isInString = !isInString;
+      else if (structuralChar === '\\') next += 1;
       else if (isInString) continue;
-      else if (mark === '{' || mark === '[') {
-        if (++depth !== levels + 1) continue;
+      else if (structuralChar === '{' || structuralChar === '[') {
+        if (++depth !== outlineDepth + 1) continue;
         outline += text + part.slice(from, next - 1);
         [text, from] = ['', next - 1];
-      } else if (--depth === levels) {
+      } else if (--depth === outlineDepth) {
         innerValues.push(readJson(text + part.slice(from, next)));
         if (innerValues.at(-1) === null) return null;
         outline += `[${innerValues.length - 1}]`;
@@ -70,17 +70,21 @@ export function* parseJsonParts(
     text += part.slice(from);
     yield;
   }
-  return depth === 0 ? fillInOutline(readJson(outline + text), levels, innerValues) : null;
+  return depth === 0 ? fillInOutline(readJson(outline + text), outlineDepth, innerValues) : null;
 }
 
-function fillInOutline(value: unknown, levels: number, innerValues: readonly unknown[]): unknown {
+function fillInOutline(
+  value: unknown,
+  outlineDepth: number,
+  innerValues: readonly unknown[],
+): unknown {
   if (!isContainer(value)) return value;
-  if (levels === 0) return innerValues[(value as [number])[0]];
+  if (outlineDepth === 0) return innerValues[(value as [number])[0]];
   if (Array.isArray(value))
-    return value.map((each) => fillInOutline(each, levels - 1, innerValues));
+    return value.map((each) => fillInOutline(each, outlineDepth - 1, innerValues));
   const entries = Object.entries(value);
   return Object.fromEntries(
-    entries.map(([key, each]) => [key, fillInOutline(each, levels - 1, innerValues)]),
+    entries.map(([key, each]) => [key, fillInOutline(each, outlineDepth - 1, innerValues)]),
   );
 }
 

@@ -134,11 +134,14 @@ class Recoverer {
         ? null
         : recoveryInProgressError();
     if (refusal !== null) return context.effect(() => order.done(failed(refusal)));
-    const members = log.lastState().hosts.list();
+    const members = log.stateAtLogEnd().hosts.list();
     const peers = new Set([...members.map(({ host }) => host), ...view.links.keys()]);
     peers.delete(self);
-    const mayAnswer = (host: string): boolean => awaitsLink(host) || view.links.has(host);
-    const inquiry = new SurvivorInquiry({ peers: () => [...peers], mayAnswer }, context.nowUs());
+    const mayBeReachable = (host: string): boolean => awaitsLink(host) || view.links.has(host);
+    const inquiry = new SurvivorInquiry(
+      { peers: () => [...peers], mayBeReachable },
+      context.nowUs(),
+    );
     this.#activeRecovery = { id: randomHex(random, 8), order, inquiry };
     this.receive({ type: 'poll' }, context);
   }
@@ -162,17 +165,17 @@ class Recoverer {
         context.setTimer('look', effect.atUs, { type: 'poll' });
       else if (effect.type === 'giveUp')
         this.#end(failed(unresponsiveHostsError(effect.silent)), context);
-      else this.#decide(order, effect.answers, context);
+      else this.#decideRecovery(order, effect.answers, context);
     }
   }
 
-  #decide(
+  #decideRecovery(
     { operator, isDryRun }: RecoverCommand,
     answers: readonly Survivor[],
     context: Context,
   ): void {
     const { self, log, random, wallMs, forceEra } = this.#dependencies;
-    const [own, machine] = [this.#describeOwnState(), log.lastState()];
+    const [own, machine] = [this.#describeOwnState(), log.stateAtLogEnd()];
     const isPbft = machine.eraVoting.era.engine === 'pbft';
     const refusal = isPbft ? pbftUnsupportedError() : refusalToRecover(own, answers, machine);
     if (refusal !== null) return this.#end(failed(refusal), context);
@@ -205,7 +208,7 @@ class Recoverer {
       return { vm, epoch, isFrozen: state === 'fenced' || state === 'outcomeUnknown' };
     });
     // A destination that has applied its commit resumes the VM, but lists it only afterwards.
-    const arriving = [...view.migrations.values()].flatMap(({ guest: vm, side, phase }) => {
+    const arrivingVms = [...view.migrations.values()].flatMap(({ guest: vm, side, phase }) => {
       const entry = log.hasCaughtUp ? log.machine.get(vm) : null;
       const isCommitting = side === 'destination' && phase === 'committing' && !view.guests.has(vm);
       return isCommitting && entry?.owner === self
@@ -215,13 +218,13 @@ class Recoverer {
     return {
       host: self,
       directoryId,
-      era: log.point.era,
+      era: log.lastAppliedPoint.era,
       appliedIndex,
       ...log.end(),
       leader,
       linked: [...view.links.keys()],
       isRecovering: this.#activeRecovery?.order.isDryRun === false,
-      copies: [...managed, ...arriving],
+      copies: [...managed, ...arrivingVms],
       ended: offRecords.listEnded(),
     };
   }

@@ -78,7 +78,7 @@ class Rejoiner {
     const { hosts, eraVoting } = log.machine;
     const { leader, appliedIndex, commitIndex, voters } = log.group();
     const isRaft = eraVoting.era.engine === 'raft';
-    if (!log.hasCaughtUp) context.effect(() => this.#callPeers());
+    if (!log.hasCaughtUp) context.effect(() => this.#dialUnlinkedPeers());
     if (this.#phases.is('removing')) {
       const hasCurrentLog = leader !== null && appliedIndex > 0 && appliedIndex >= commitIndex;
       // An empty directory has only the engine of the bootstrap, which may have changed since. Under
@@ -104,9 +104,9 @@ class Rejoiner {
   }
 
   /** Hosts forget the address of a removed member, unless their configuration lists it. */
-  #callPeers(): void {
+  #dialUnlinkedPeers(): void {
     const { peers, view } = this.#dependencies;
-    const unlinked = peers.opened().filter(({ id }) => !view.links.has(id));
-    for (const peer of unlinked.slice(0, VOTER_COUNT_TARGET)) peers.call(peer, () => {});
+    const unlinkedPeers = peers.opened().filter(({ id }) => !view.links.has(id));
+    for (const peer of unlinkedPeers.slice(0, VOTER_COUNT_TARGET)) peers.call(peer, () => {});
   }
 }

@@ -111,7 +111,7 @@ export class Relay {
         for (const [connection, relayedConnection] of this.#connections) {
           log({ connection, ...relayedConnection.counters() }, 'a connection is being relayed');
         }
-        return this.#timeProgress(context);
+        return this.#scheduleProgressLog(context);
       case 'input':
         return this.#step(message.input, context);
     }
@@ -136,21 +136,21 @@ export class Relay {
   #addConnection(
     connectionRef: ConnectionRef,
     local: LocalConnection,
-    beganHere: boolean,
+    isInitiator: boolean,
     context: Context,
   ): void {
     const relayedConnection = new RelayedConnection({
       local,
-      isInitiator: beganHere,
+      isInitiator: isInitiator,
       transferId: connectionRef.connection,
       onSentAll: () => tellInput({ type: 'sentAll', ...connectionRef }, context),
       onBroken: (reason) => tellInput({ type: 'broke', ...connectionRef, reason }, context),
     });
     this.#connections.set(keyOf(connectionRef), relayedConnection);
-    this.#timeProgress(context);
+    this.#scheduleProgressLog(context);
   }
 
-  #timeProgress(context: Context): void {
+  #scheduleProgressLog(context: Context): void {
     if (this.#connections.size === 0) return;
     context.setTimer('progress', context.nowUs() + PROGRESS_LOG_INTERVAL_US, {
       type: 'progressDue',

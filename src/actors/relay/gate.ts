@@ -26,7 +26,7 @@ const AGENT_QUERY_TIMEOUT_MS = 2_000;
 
 export function withOwnershipCheck(
   sockets: LocalSockets,
-  askAgent: FetchAgentOwnership,
+  fetchOwnership: FetchAgentOwnership,
 ): LocalSockets {
   return {
     ...sockets,
@@ -38,7 +38,7 @@ export function withOwnershipCheck(
         return refuse(
           describeRefusal(`found no QEMU with a -name that listens on ${formatEndpoint(address)}`),
         );
-      void findRefusalReason(vms, askAgent).then((why) => {
+      void findRefusalReason(vms, fetchOwnership).then((why) => {
         if (why !== null) return refuse(why);
         sockets.dial(address, (outcome) => {
           // Check ownership again at the end of the migration only if the destination QEMU starts
@@ -46,7 +46,9 @@ export function withOwnershipCheck(
           // too.
           if (!outcome.ok || !vms.every(({ startsPaused }) => startsPaused)) return done(outcome);
           done(
-            succeeded(Object.assign(outcome.value, { outputInspector: commitGate(vms, askAgent) })),
+            succeeded(
+              Object.assign(outcome.value, { outputInspector: commitGate(vms, fetchOwnership) }),
+            ),
           );
         });
       });
@@ -54,10 +56,13 @@ export function withOwnershipCheck(
   };
 }
 
-function commitGate(vms: readonly ListeningVm[], askAgent: FetchAgentOwnership): DataInspector {
+function commitGate(
+  vms: readonly ListeningVm[],
+  fetchOwnership: FetchAgentOwnership,
+): DataInspector {
   const isLoadConfirmed = createStreamParser(parseUntilMigrationSuccess());
   return (piece, pass) => {
-    if (isLoadConfirmed(piece)) void findRefusalReason(vms, askAgent).then(pass);
+    if (isLoadConfirmed(piece)) void findRefusalReason(vms, fetchOwnership).then(pass);
     else pass(null);
   };
 }
@@ -65,11 +70,11 @@ function commitGate(vms: readonly ListeningVm[], askAgent: FetchAgentOwnership):
 /** The reason to refuse these VMs, or null. The promise never rejects. */
 async function findRefusalReason(
   vms: readonly ListeningVm[],
-  askAgent: FetchAgentOwnership,
+  fetchOwnership: FetchAgentOwnership,
 ): Promise<string | null> {
   try {
     const status = await Promise.race([
-      askAgent(),
+      fetchOwnership(),
       delay(AGENT_QUERY_TIMEOUT_MS, null, { ref: false }),
     ]);
     if (status === null) return describeRefusal('the agent did not answer in time');

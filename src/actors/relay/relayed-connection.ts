@@ -10,7 +10,7 @@ import type {
   TranscoderCounters,
 } from '../../ports/local-sockets.ts';
 import type { BulkLink, ByteReceiver, ByteSender } from '../../ports/transport.ts';
-import { createStreamParser, stageAfterHandshake } from '../../protocols/relay/answers.ts';
+import { createStreamParser, parseNbdHandshake } from '../../protocols/relay/answers.ts';
 
 /**
  * Ids for the two directions of a relayed connection, the same on both hosts. `FORWARD_DIRECTION` carries data
@@ -117,9 +117,9 @@ export class RelayedConnection {
 
   #tapReplies(): number {
     const { local, onBroken } = this.#options;
-    const stageAfter = createStreamParser(stageAfterHandshake());
+    const parseStage = createStreamParser(parseNbdHandshake());
     const inspect: DataInspector = (piece, pass) => {
-      this.#stageFromReplies = stageAfter(piece) ?? this.#stageFromReplies ?? 'handshake';
+      this.#stageFromReplies = parseStage(piece) ?? this.#stageFromReplies ?? 'handshake';
       pass(null);
     };
     this.#unfinishedPartCount += 1;

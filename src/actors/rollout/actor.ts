@@ -1,7 +1,7 @@
 /**
  * The actor that reviews each feature flag's gradual roll-out once a second, using `RolloutCore`.
  */
-import { FLAGS, type Flag } from '../../ports/rollout.ts';
+import { FEATURE_FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
 import { firstAlignedTickUs } from '../../util/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
@@ -25,17 +25,23 @@ export function rolloutActor(
   // Under PBFT, roll-outs do not advance automatically: a faulty host could fake any measurement.
   const trustsPeers = (): boolean => ownership.group().consensus?.engine !== 'pbft';
   const review = (core: RolloutCore, flag: Flag, nowUs: number): void => {
-    const rollout = rollouts.withEvidence(flag);
+    const rollout = rollouts.getWithMigrationResults(flag);
     const revision = rollouts.document(flag)?.revision ?? 0;
-    const isJudge = rollout !== null && ownership.group().leader === self && trustsPeers();
-    for (const effect of core.step({ flag, revision, rollout, isDecidingHost: isJudge, nowUs })) {
+    const isDecidingHost = rollout !== null && ownership.group().leader === self && trustsPeers();
+    for (const effect of core.step({
+      flag,
+      revision,
+      rollout,
+      isDecidingHost: isDecidingHost,
+      nowUs,
+    })) {
       // If the log rejects the decision, the next review makes it again.
       if (effect.type === 'propose') rollouts.put(flag, effect.rollout, () => {});
       else log({ audit: 'rollout', flag, ...rollout?.decisions.at(-1) }, 'a roll-out changed');
     }
   };
   const reviewFlags = (core: RolloutCore, context: ActorContext<RolloutMessage>): RolloutCore => {
-    for (const flag of FLAGS) review(core, flag, context.nowUs());
+    for (const flag of FEATURE_FLAGS) review(core, flag, context.nowUs());
     context.setTimer('look', firstAlignedTickUs(context.nowUs(), ROLLOUT_REVIEW_INTERVAL_US), {
       type: 'poll',
     });

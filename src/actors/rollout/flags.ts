@@ -1,6 +1,6 @@
 /** One host's feature flags, evaluated from its local rules and the cluster's roll-outs. */
 import {
-  FLAGS,
+  FEATURE_FLAGS,
   type Flag,
   type FlagRules,
   type FlagStatus,
@@ -22,7 +22,7 @@ import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { Protocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
 import { rolloutActor } from './actor.ts';
-import { acceptOrder, acceptRules } from './forms.ts';
+import { parseFlagRules, parseRolloutOrder } from './forms.ts';
 import { Rollouts } from './rollouts.ts';
 
 export class NodeFlags {
@@ -44,9 +44,9 @@ export class NodeFlags {
    */
   createFacade(calls: PendingCalls): Flags {
     return {
-      list: () => FLAGS.map((flag) => this.status(flag)),
+      list: () => FEATURE_FLAGS.map((flag) => this.status(flag)),
       setRules: (rules) => {
-        this.#rules = acceptRules(rules);
+        this.#rules = parseFlagRules(rules);
         this.#dependencies?.log(
           { audit: 'flags', rules: this.#rules },
           'the rules for flags were set',
@@ -55,7 +55,7 @@ export class NodeFlags {
       order: (order, operator) =>
         calls.begin((done) =>
           this.order(
-            acceptOrder(order),
+            parseRolloutOrder(order),
             validateInput(operatorName, 'the operator', operator),
             done,
           ),
@@ -72,7 +72,7 @@ export class NodeFlags {
     assert(dependencies !== null && rollouts !== null, 'the node has started');
     dependencies.log({ audit: 'rollout', ...order, by: operator }, 'received a roll-out command');
     const next = () =>
-      applyOrder(rollouts.withEvidence(order.flag), {
+      applyOrder(rollouts.getWithMigrationResults(order.flag), {
         order,
         operator,
         hosts: dependencies.group.hosts(),
@@ -103,7 +103,7 @@ export class NodeFlags {
   }
 
   #rolloutOf(flag: Flag): RolloutStatus | null {
-    const rollout = this.#rollouts?.withEvidence(flag) ?? null;
+    const rollout = this.#rollouts?.getWithMigrationResults(flag) ?? null;
     if (rollout === null) return null;
     const { terms: parameters, phase, moves: migrations, decisions } = rollout;
     const hosts =

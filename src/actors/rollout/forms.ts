@@ -1,7 +1,7 @@
 /** Validates flag rules, roll-out commands and roll-outs from files, operators and the log. */
 import { z } from 'zod';
 import {
-  FLAGS,
+  FEATURE_FLAGS,
   type FlagRules,
   ROLLOUT_ORDERS,
   ROLLOUT_PHASES,
@@ -22,7 +22,7 @@ import type { DocumentKind } from '../consensus/shelf.ts';
 
 const SOAK_MS_MAX = 30 * 86_400_000;
 
-const flagSchema = z.enum(FLAGS);
+const flagSchema = z.enum(FEATURE_FLAGS);
 const phaseSchema = z.enum(ROLLOUT_PHASES);
 const hostSchema = z
   .string()
@@ -90,12 +90,12 @@ export const ROLLOUT_DOCUMENT_KIND: DocumentKind<Rollout> = {
     jsonWithoutLastAuthor(ownDocument) === jsonWithoutLastAuthor(draft),
 };
 
-export function acceptRules(value: unknown): FlagRules {
-  const hint = `The flags are ${FLAGS.join(', ')}; each takes enabled, deny, allow and percent.`;
+export function parseFlagRules(value: unknown): FlagRules {
+  const hint = `The flags are ${FEATURE_FLAGS.join(', ')}; each takes enabled, deny, allow and percent.`;
   return parseOrThrow(flagRulesSchema, value, 'ERR_DWCP_CONFIG', hint);
 }
 
-export function acceptOrder(value: unknown): RolloutOrder {
+export function parseRolloutOrder(value: unknown): RolloutOrder {
   return parseOrThrow(
     rolloutOrderSchema,
     value,

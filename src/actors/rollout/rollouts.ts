@@ -14,7 +14,7 @@ export class Rollouts extends Shelf<Rollout> {
     super(dependencies, ROLLOUT_DOCUMENT_KIND);
   }
 
-  withEvidence(flag: Flag): Rollout | null {
+  getWithMigrationResults(flag: Flag): Rollout | null {
     const rollout = this.get(flag);
     const recordedMigrations = this.document(flag)?.notes.flatMap(
       (note) => parseMigrationObservation(note) ?? [],
@@ -27,7 +27,7 @@ export class Rollouts extends Shelf<Rollout> {
    * still needs such results. A failed write is ignored: it only means one result fewer.
    */
   recordMigrationResult({ flag, migration }: MigrationObserved): void {
-    const rollout = this.withEvidence(flag);
+    const rollout = this.getWithMigrationResults(flag);
     if (rollout === null || !isInProgress(rollout)) return;
     const isSampled = withMigrations(rollout, [migration]).moves.includes(migration);
     if (isSampled) this.annotate(flag, JSON.stringify(migration), () => {});

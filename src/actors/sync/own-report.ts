@@ -2,8 +2,8 @@
 import type { HostReport } from '../../ports/group/host-record.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
 
-const FREE_MEMORY_CHANGE_SHARE = 0.1;
-const LOAD_CHANGE_SHARE = 0.25;
+const FREE_MEMORY_CHANGE_FRACTION = 0.1;
+const LOAD_CHANGE_FRACTION = 0.25;
 /** Covers the spreading of a report, and a peer whose clock is ahead. */
 const CREDENTIAL_EXPIRY_NOTICE_MS = 300_000;
 
@@ -41,8 +41,8 @@ export function hasChangedSignificantly(before: HostReport, now: HostReport): bo
     before.hasExpiringCredentials !== now.hasExpiringCredentials ||
     before.guests !== now.guests ||
     before.guestBytes !== now.guestBytes ||
-    Math.abs(before.roomBytes - now.roomBytes) > FREE_MEMORY_CHANGE_SHARE * now.memoryBytes ||
-    Math.abs(before.load - now.load) > LOAD_CHANGE_SHARE * now.processors
+    Math.abs(before.roomBytes - now.roomBytes) > FREE_MEMORY_CHANGE_FRACTION * now.memoryBytes ||
+    Math.abs(before.load - now.load) > LOAD_CHANGE_FRACTION * now.processors
   );
 }
 

@@ -24,8 +24,8 @@ export function encodeRecords({ type, ...fields }: RecordMessage): Uint8Array {
 export function decodeRecords(body: Uint8Array): RecordMessage | null {
   const { digest, versions, records } = tryDecode(dwcp.RecordMessage, body) ?? {};
   if (digest) {
-    const sums = digest.sums ?? [];
-    return isBucketCount(sums.length) ? { type: 'digest', sums } : null;
+    const bucketChecksums = digest.sums ?? [];
+    return isBucketCount(bucketChecksums.length) ? { type: 'digest', sums: bucketChecksums } : null;
   }
   if (versions) {
     const bucketCount = versions.bucketCount ?? 0;

@@ -117,7 +117,7 @@ class HostRecordActor {
     // The log may learn of the host's return before its next record arrives.
     const hasRebooted = predatesBoot(
       hostRecord,
-      this.#dependencies.applied.machine.bootOf(host)?.bootCount ?? 0,
+      this.#dependencies.applied.machine.lastBootOf(host)?.bootCount ?? 0,
     );
     return {
       ...(hasRebooted ? reportAfterReboot : report),

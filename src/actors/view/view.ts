@@ -53,11 +53,11 @@ export class NodeView {
    * VMs whose process exited during an outgoing migration. They count as off only once that
    * migration has ended too.
    */
-  readonly endedInMigration: Set<string> = new Set();
+  readonly vmsExitedInMigration: Set<string> = new Set();
   /** The outgoing migrations that this agent took over from its previous run. */
   readonly inheritedMigrationIds: Set<string> = new Set();
   /** Whether `guests` and `migrations` list all that this agent took over from its previous run. */
-  isRecoveryListed: () => boolean = () => true;
+  hasListedRecoveredVms: () => boolean = () => true;
   readonly links: Map<string, BulkLink> = new Map();
   /** For each peer whose link is down or cannot transfer VM memory, the error that says why. */
   readonly linkProblemByPeer: Map<string, DwcpError> = new Map();
@@ -81,9 +81,9 @@ export class NodeView {
   shutdownStage: ShutdownStage | null = null;
   onShutdownAnnounced: () => void = () => {};
   /** Why each VM that this host is restarting has not started. */
-  restartObstacles: ReadonlyMap<string, DwcpError> = new Map();
+  restartErrorByVm: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
-  readonly fenceWarnings: Map<string, string> = new Map();
+  readonly fenceWarningByHost: Map<string, string> = new Map();
   /** Whether this host's own credentials will have expired by then, so that no peer can connect. */
   credentialsExpireWithin: (ms: number) => boolean = () => false;
   readonly events$: Subject<NodeEvent> = new Subject();
@@ -94,7 +94,7 @@ export class NodeView {
    * Updates a VM's status. An event is emitted only if its state, migration, epoch or pid changed;
    * subscribers must poll for workload and memory figures.
    */
-  showGuest(status: GuestStatus): void {
+  setGuestStatus(status: GuestStatus): void {
     const before = this.guests.get(status.name);
     this.guests.set(status.name, status);
     const isUnchanged =
@@ -105,36 +105,36 @@ export class NodeView {
     if (!isUnchanged) this.events$.next({ type: 'guest', guest: status.name, status });
   }
 
-  hideGuest(guest: string): void {
+  removeGuest(guest: string): void {
     this.needsByVm.delete(guest);
     if (this.guests.delete(guest)) this.events$.next({ type: 'guest', guest, status: null });
   }
 
-  showMember(host: string, health: HostHealth): void {
+  setMemberHealth(host: string, health: HostHealth): void {
     if (health === 'alive') this.unhealthyHosts.delete(host);
     else this.unhealthyHosts.set(host, health);
     this.events$.next({ type: 'member', host, health });
   }
 
   /** Forgets the health of hosts that left the cluster. */
-  setMembers(hosts: readonly string[]): void {
+  pruneHostHealth(hosts: readonly string[]): void {
     for (const host of this.unhealthyHosts.keys())
       if (!hosts.includes(host)) this.unhealthyHosts.delete(host);
   }
 
-  showLeader({ leader, term }: GroupView): void {
+  setLeader({ leader, term }: GroupView): void {
     if (this.#leader === leader) return;
     this.#leader = leader;
     this.events$.next({ type: 'leader', leader, term });
   }
 
-  announce(stage: ShutdownStage): void {
+  announceShutdown(stage: ShutdownStage): void {
     if (this.shutdownStage === stage) return;
     this.shutdownStage = stage;
     this.onShutdownAnnounced();
   }
 
-  openMigrations(): readonly MigrationStatus[] {
+  unfinishedMigrations(): readonly MigrationStatus[] {
     return [...this.migrations.values()].filter(({ phase }) => !FINAL_PHASES.has(phase));
   }
 
@@ -173,18 +173,19 @@ export class NodeView {
 
   /** Completes every stream when the node stops. */
   close(): void {
-    for (const migrationId of [...this.#progressByMigration.keys()]) this.complete(migrationId);
+    for (const migrationId of [...this.#progressByMigration.keys()])
+      this.completeMigrationProgress(migrationId);
     this.events$.complete();
   }
 
-  complete(migrationId: string): void {
+  completeMigrationProgress(migrationId: string): void {
     this.#progressByMigration.get(migrationId)?.complete();
     this.#progressByMigration.delete(migrationId);
   }
 }
 
 export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePolicy): PeerStatus {
-  const modes = view.linkModeByPeer.get(id);
+  const modeStatus = view.linkModeByPeer.get(id);
   const bulk = view.links.get(id);
   const counters = bulk?.counters();
   const congestionControls = new Set(bulk?.lanes().lanes.map((lane) => lane.congestionControl));
@@ -193,9 +194,9 @@ export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePoli
     id,
     connected: counters !== undefined,
     streams: counters?.streams ?? 0,
-    mode: modes?.mode ?? (requestedPolicy === 'auto' ? 'datacenter' : requestedPolicy),
-    modePolicy: modes?.policy ?? requestedPolicy,
-    modeChange: modes?.change ?? null,
+    mode: modeStatus?.mode ?? (requestedPolicy === 'auto' ? 'datacenter' : requestedPolicy),
+    modePolicy: modeStatus?.policy ?? requestedPolicy,
+    modeChange: modeStatus?.change ?? null,
     encryption: counters === undefined ? null : cipherName(counters.keyBits),
     ...transportOf(counters),
     rdma: counters?.rdma ?? NO_RDMA_COUNTERS,

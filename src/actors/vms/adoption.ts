@@ -88,11 +88,11 @@ export class Adoption {
     const core = new Adopt(candidate, checks().knowledge, (entry) =>
       this.#verdictOnRegistered(entry),
     );
-    const preparation = this.#preparationTime(name);
+    const preparation = this.#whenToPrepare(name);
     this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
   }
 
-  #preparationTime(vm: string): PreparationTime | undefined {
+  #whenToPrepare(vm: string): PreparationTime | undefined {
     const { host, ownership, view } = this.#dependencies;
     if (!view.preparations.isNeeded()) return undefined;
     if (ownership.hasCaughtUp?.() === false) return 'registered';
@@ -104,13 +104,13 @@ export class Adoption {
    * With `isConfirmedOff` the operator asserts that the VM has no process here, even if this host cannot
    * confirm that.
    */
-  giveUp(vm: string, isConfirmedOff: boolean, done: Completion<unknown>): void {
+  giveUpOwnership(vm: string, isConfirmedOff: boolean, done: Completion<unknown>): void {
     const { host, ownership, view } = this.#dependencies;
     const ownershipEntry = ownership.get(vm);
     const mayBeHere =
       this.#busyVmNames.has(vm) || view.guests.has(vm) || view.unresponsivePidByVm.has(vm);
     if (ownershipEntry === null) return done(succeeded(null));
-    const verdict = this.#verdict(ownershipEntry);
+    const verdict = this.#startVerdictOf(ownershipEntry);
     if (mayBeHere || verdict === 'migrating' || (isConfirmedOff && this.#isArriving(vm))) {
       return done(failed(guestStateError(`"${vm}" may already be running on "${host}"`)));
     }
@@ -132,10 +132,14 @@ export class Adoption {
 
   /** Whether a migration of the VM from or to this host is under way. */
   isMigrating(vm: string): boolean {
-    return this.#dependencies.view.openMigrations().some(({ guest }) => guest === vm);
+    return this.#dependencies.view.unfinishedMigrations().some(({ guest }) => guest === vm);
   }
 
-  #recheck(candidate: AdoptionCandidate, wasPrepared: boolean, done: Completion<void>): void {
+  #recheckBeforeStart(
+    candidate: AdoptionCandidate,
+    wasPrepared: boolean,
+    done: Completion<void>,
+  ): void {
     const { name, plan, isDomain } = candidate;
     const { checks, offRecords } = this.#dependencies;
     const onChecked: Completion<void> = (checked) =>
@@ -164,7 +168,7 @@ export class Adoption {
           step({ type: 'answered', outcome }),
         );
       case 'recheck':
-        return this.#recheck(run.candidate, effect.wasPrepared, (outcome) =>
+        return this.#recheckBeforeStart(run.candidate, effect.wasPrepared, (outcome) =>
           step({ type: 'rechecked', outcome }),
         );
       case 'open':
@@ -173,7 +177,7 @@ export class Adoption {
           step({ type: 'opened', outcome: opened.ok ? succeeded(opened.value.reference) : opened });
         });
       case 'manage':
-        return this.#manage(guestOf(run), effect.epoch, (outcome) =>
+        return this.#handToNodeActor(guestOf(run), effect.epoch, (outcome) =>
           step({ type: 'managed', outcome }),
         );
       case 'kill':
@@ -195,12 +199,12 @@ export class Adoption {
     if (this.#isArriving(entry.vm)) return 'migrating';
     // An `unregister` for an earlier process may have been applied right after this registration.
     const isCurrent = this.#dependencies.ownership.get(entry.vm)?.epoch === entry.epoch;
-    return isCurrent ? this.#verdict(entry) : 'renew';
+    return isCurrent ? this.#startVerdictOf(entry) : 'renew';
   }
 
-  #verdict(entry: VmOwnership): StartVerdict {
+  #startVerdictOf(entry: VmOwnership): StartVerdict {
     const { offRecords, ownership, view } = this.#dependencies;
-    if (view.endedInMigration.has(entry.vm)) return 'migrating';
+    if (view.vmsExitedInMigration.has(entry.vm)) return 'migrating';
     return startVerdict(entry, offRecords.get(entry.vm), ownership.history(entry.vm));
   }
 
@@ -209,11 +213,11 @@ export class Adoption {
    * destination as owner before the destination starts managing the VM.
    */
   #isArriving(vm: string): boolean {
-    const open = this.#dependencies.view.openMigrations();
+    const open = this.#dependencies.view.unfinishedMigrations();
     return open.some(({ guest, side }) => guest === vm && side === 'destination');
   }
 
-  #manage(guest: Guest, epoch: number, done: Completion<string>): void {
+  #handToNodeActor(guest: Guest, epoch: number, done: Completion<string>): void {
     if (this.#dependencies.node.tell({ type: 'adopt', guest, epoch, done }) === 'accepted') return;
     done(
       failed(

@@ -15,14 +15,14 @@ export function askAll(
   ask: SendVmRequest,
   done: Completion<void>,
 ): void {
-  const { hosts, request, isStrict, failsWith, timeoutMs } = action;
+  const { hosts, request, failsOnAnyError, fatalErrorCode, timeoutMs } = action;
   let outcome = succeeded<void>(undefined);
   let pendingCount = hosts.length;
   if (pendingCount === 0) return done(succeeded(undefined));
   for (const host of hosts) {
     const answered: Completion<unknown> = (answer) => {
-      if (!answer.ok && answer.error.code === failsWith) outcome = answer;
-      if (isStrict && !answer.ok) outcome = failed(prefixWithHost(host, answer.error));
+      if (!answer.ok && answer.error.code === fatalErrorCode) outcome = answer;
+      if (failsOnAnyError && !answer.ok) outcome = failed(prefixWithHost(host, answer.error));
       pendingCount -= 1;
       if (pendingCount === 0) done(outcome);
     };

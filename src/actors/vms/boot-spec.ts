@@ -38,14 +38,16 @@ type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
  */
 export function definitionOf(vm: string, submittedSpec: VmSpec, facts: DiskFacts): Definition {
   if (submittedSpec.kind === 'memory') return { spec: submittedSpec, images: null };
-  const { disksAreCurrent: areCurrent = false, ...spec } = submittedSpec;
+  const { disksAreCurrent: areDisksCurrent = false, ...spec } = submittedSpec;
   refusePassthroughTpm(vm, spec.args);
-  if (!areCurrent) refuseIfDiskIsElsewhere(vm, spec, facts);
+  if (!areDisksCurrent) refuseIfDiskIsElsewhere(vm, spec, facts);
   const host = facts.self;
   const images =
     spec.localDisks.length > 0 ? { host, epoch: latestKnownEpoch(vm, host, facts) } : null;
   const revision = facts.machine.histories.get(vm)?.revision ?? 0;
-  return revision === 0 ? { spec, images } : { spec, images, disks: { revision, areCurrent } };
+  return revision === 0
+    ? { spec, images }
+    : { spec, images, disks: { revision, areCurrent: areDisksCurrent } };
 }
 
 /**
@@ -82,8 +84,8 @@ export function hostWithCurrentDisks(
     );
   const disks = disksOf(vm, definition, facts);
   if (disks.type === 'unreported') return disks.host;
-  const followed = disks.type === 'known' ? disks.followed : [];
-  const local = followed.find(({ image }) => image.host !== null);
+  const trackedDisks = disks.type === 'known' ? disks.followed : [];
+  const local = trackedDisks.find(({ image }) => image.host !== null);
   return local?.image.host ?? definition.images?.host ?? null;
 }
 
@@ -217,8 +219,8 @@ function checkTrackedDisk(
   }
   // The name of the current image was reported by the VM's owner, and under PBFT that host may be
   // malicious. So accept only a file on that host itself, or a shared file in the VM's definition.
-  const isDeclared = sharedDisks.includes(image.file);
-  if (machine.eraVoting.era.engine === 'pbft' && image.host === null && !isDeclared) {
+  const isDeclaredShared = sharedDisks.includes(image.file);
+  if (machine.eraVoting.era.engine === 'pbft' && image.host === null && !isDeclaredShared) {
     throw disksNotCurrentError(
       vm,
       `${what}, according to only one host, which is not enough under pbft`,
@@ -249,9 +251,9 @@ function checkImageReplaced(
 }
 
 function withCurrentImage(spec: QemuSpec, { declaredFile, image }: DeclaredDiskImage): QemuSpec {
-  const declared = (files: readonly string[], isHere: boolean): readonly string[] => [
+  const declared = (files: readonly string[], includesImage: boolean): readonly string[] => [
     ...files.filter((file) => file !== image.file),
-    ...(isHere ? [image.file] : []),
+    ...(includesImage ? [image.file] : []),
   ];
   const isReplaced =
     image.file !== declaredFile && writableImagesOf(spec.args).includes(declaredFile);

@@ -61,9 +61,9 @@ class FenceMonitor {
 
   #onTestResult(host: string, outcome: Outcome<void>, context: Context): void {
     const { knowledge, view, warn } = this.#dependencies;
-    if (outcome.ok) return void view.fenceWarnings.delete(host);
+    if (outcome.ok) return void view.fenceWarningByHost.delete(host);
     const warning = `${knowledge.self} may be unable to fence ${host}; check fencing.hosts.${host}: ${outcome.error.message}`;
-    if (!view.fenceWarnings.has(host)) context.effect(() => warn({ host }, warning));
-    view.fenceWarnings.set(host, warning);
+    if (!view.fenceWarningByHost.has(host)) context.effect(() => warn({ host }, warning));
+    view.fenceWarningByHost.set(host, warning);
   }
 }

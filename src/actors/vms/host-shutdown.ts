@@ -80,7 +80,7 @@ class ShutdownActor {
     const { progress } = core;
     const finalPhase = this.#isPowerOff ? 'poweringOff' : 'rebooting';
     context.effect(() =>
-      this.#dependencies.view.announce(progress.isOver ? finalPhase : 'stoppingVms'),
+      this.#dependencies.view.announceShutdown(progress.isOver ? finalPhase : 'stoppingVms'),
     );
     for (const effect of effects) this.#perform(effect, context);
     if (message.type === 'prepare') context.effect(() => message.done(succeeded(progress)));
@@ -102,18 +102,24 @@ class ShutdownActor {
       ...adoption.opening,
       ...unlistedDomains,
     ].map((name): LocalVm => ({ name, state: 'other' }));
-    const migrations = view.openMigrations().map(({ migrationId, guest, side }): OpenMigration => {
-      return { migrationId, vm: guest, isLeaving: side === 'source' && !view.isHeld(migrationId) };
-    });
+    const migrations = view
+      .unfinishedMigrations()
+      .map(({ migrationId, guest, side }): OpenMigration => {
+        return {
+          migrationId,
+          vm: guest,
+          isLeaving: side === 'source' && !view.isHeld(migrationId),
+        };
+      });
     return {
       nowUs,
       vms: [...managedVms, ...otherVms],
       migrations,
-      plannedEvacuations: this.#plannedVms(),
+      plannedEvacuations: this.#vmsLeftToEvacuate(),
     };
   }
 
-  #plannedVms(): ShutdownInput['plannedEvacuations'] {
+  #vmsLeftToEvacuate(): ShutdownInput['plannedEvacuations'] {
     const evacuation = this.#evacuation;
     if (evacuation === 'planning') return evacuation;
     const plan = this.#dependencies.placement.plans.list().find(({ id }) => id === evacuation?.id);

@@ -6,14 +6,14 @@
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { VmPorts } from '../../ports/vms.ts';
 import { absentHosts } from '../../protocols/recovery/record.ts';
-import { type DomainKnowledge, homeOf } from '../../protocols/vms/domains/knowledge.ts';
+import { type DomainKnowledge, homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { toDwcpError } from '../../util/promised.ts';
 import type { Shelf, ShelfDependencies } from '../consensus/shelf.ts';
-import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
-import { type Definition, factsOf } from '../definitions/definition.ts';
+import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
+import { type Definition, vmFactsOfSpec } from '../definitions/definition.ts';
 import type { EndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
@@ -73,7 +73,7 @@ export function hostKnowledge(
     isLinked: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),
     isShuttingDown: () => view.shutdownStage !== null,
-    recordOf: (host) => view.hostRecordOf(host),
+    hostRecordOf: (host) => view.hostRecordOf(host),
     hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
     canFailOver: (vm) => view.canFailOver(vm),
     bootId: dependencies.ports.bootId ?? null,
@@ -84,13 +84,13 @@ export function hostKnowledge(
     hasProcess: (vm) => view.guests.has(vm) || view.unresponsivePidByVm.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
     specOf: (vm) => definitions.get(vm)?.spec ?? null,
-    disksOf: writtenDisksOfSpec,
+    disksOf: writableDisksOfSpec,
     needsOf: (vm) =>
       fromDefinition(vm, (definition) => ({
-        facts: factsOf(vm, definition.spec),
+        facts: vmFactsOfSpec(vm, definition.spec),
         diskHost: hostWithCurrentDisks(vm, definition, diskFacts(dependencies)),
         ...(definition.spec.kind === 'libvirt' && {
-          home: homeOf(definition.spec, ownership.history(vm)),
+          home: homeHostOf(definition.spec, ownership.history(vm)),
         }),
       })),
     bootSpec: (vm, host) =>

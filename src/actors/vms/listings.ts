@@ -4,11 +4,11 @@ import type { DefinedDomain, DomainSummary } from '../../ports/domains.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { DefinedVm } from '../../ports/vms.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
-import { type InterruptibleWork, inSlices, mapEach } from '../../util/slices.ts';
-import { runPlainSteps } from '../../util/steps.ts';
+import { type InterruptibleWork, mapInterruptibly, runInSlices } from '../../util/slices.ts';
+import { runStepsWithoutClock } from '../../util/steps.ts';
 import type { Shelf } from '../consensus/shelf.ts';
-import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
-import { type Definition, factsOf } from '../definitions/definition.ts';
+import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
+import { type Definition, vmFactsOfSpec } from '../definitions/definition.ts';
 import type { HostDomains } from './domains/domains.ts';
 
 interface ListingDependencies {
@@ -33,7 +33,7 @@ export class VmListings {
 
   /** The definitions that are no libvirt domains. */
   vms(done: Completion<readonly DefinedVm[]>): void {
-    this.#run(this.#vms(), done);
+    this.#run(this.#listDefinedVms(), done);
   }
 
   domains(done: Completion<readonly DefinedDomain[]>): void {
@@ -51,21 +51,21 @@ export class VmListings {
   catchUp(done: Completion<void>): void {
     this.#definitions.catchUp((caughtUp) => {
       if (!caughtUp.ok) return done(caughtUp);
-      const parsing = mapEach(this.#dependencies.ownership.list(), ({ vm }) => {
+      const parsing = mapInterruptibly(this.#dependencies.ownership.list(), ({ vm }) => {
         const definition = this.#definitions.get(vm);
-        return definition && writtenDisksOfSpec(definition.spec);
+        return definition && writableDisksOfSpec(definition.spec);
       });
       this.#run(parsing, (parsed) => done(parsed.ok ? succeeded(undefined) : parsed));
     });
   }
 
-  *#vms(): InterruptibleWork<readonly DefinedVm[]> {
+  *#listDefinedVms(): InterruptibleWork<readonly DefinedVm[]> {
     yield* this.#definitions.parseAll();
-    const listed = yield* mapEach(this.#definitions.all(), ([vm, definition]) => {
+    const listed = yield* mapInterruptibly(this.#definitions.all(), ([vm, definition]) => {
       const { spec, autostart, unconfirmed } = definition;
       if (spec.kind === 'libvirt') return null;
       const owner = this.#dependencies.ownership.get(vm)?.owner ?? null;
-      const { memoryBytes } = factsOf(vm, spec);
+      const { memoryBytes } = vmFactsOfSpec(vm, spec);
       const flags = {
         ...(autostart && { autostart }),
         ...(unconfirmed && { isUnconfirmed: true }),
@@ -76,6 +76,6 @@ export class VmListings {
   }
 
   #run<T>(work: InterruptibleWork<T>, done: Completion<T>): void {
-    runPlainSteps(inSlices(this.#dependencies.clock, work), done);
+    runStepsWithoutClock(runInSlices(this.#dependencies.clock, work), done);
   }
 }

@@ -8,7 +8,10 @@ import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files
 import { memoryGuest } from '../../hypervisors/memory-guest.ts';
 import { requireMounts } from '../../hypervisors/mounts.ts';
 import { watchProgress } from '../../hypervisors/process-progress.ts';
-import { readTemplates, refuseChangedTemplates } from '../../hypervisors/qemu/disks/templates.ts';
+import {
+  readTemplateFingerprints,
+  refuseChangedTemplates,
+} from '../../hypervisors/qemu/disks/templates.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu-guest.ts';
 import { UsedMounts } from '../../hypervisors/used-mounts.ts';
@@ -61,7 +64,8 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
     watchExit: (pid, onProgress) => watchProgress({ pid: () => pid, onProgress }),
     fingerprintBackingFiles: (spec, done) =>
       completeFromPromise(
-        async () => (spec.kind === 'qemu' ? readTemplates(spec.args, spec.sharedDisks) : []),
+        async () =>
+          spec.kind === 'qemu' ? readTemplateFingerprints(spec.args, spec.sharedDisks) : [],
         done,
       ),
     lastImageEpoch: (vm) => {

@@ -61,7 +61,7 @@ class RestartActor {
   constructor(dependencies: RestartDependencies, context: Context) {
     this.#dependencies = dependencies;
     this.#restartLoop = new RestartLoop(dependencies.knowledge, context.nowUs());
-    dependencies.view.restartObstacles = this.#restartLoop.obstacles;
+    dependencies.view.restartErrorByVm = this.#restartLoop.lastFailureByVm;
     dependencies.endReports.onAdded = context.listener<string>(() => ({ type: 'poll' }));
     schedulePoll(context);
   }
@@ -74,7 +74,7 @@ class RestartActor {
     if (message.type === 'poll') {
       schedulePoll(context);
       // The node's own poll rests while this host has no VM.
-      this.#dependencies.view.showLeader(this.#dependencies.ownership.group());
+      this.#dependencies.view.setLeader(this.#dependencies.ownership.group());
       // While the log is being replayed, definitions and stops may still be missing.
       if (this.#dependencies.ownership.hasCaughtUp?.() === false) return;
       this.#reportAll(context);
@@ -99,10 +99,10 @@ class RestartActor {
       end.ending === 'shutDown' && !knowledge.hasAutostart(vm) ? 'stopped' : end.ending;
     // Before data format 4 the report stays here, and a VM without one stays off.
     const isStoppedAndUnowned = ending === 'stopped' && log.get(vm) === null;
-    if (isRelevant && !log.upgrade.isLatest && !isStoppedAndUnowned) return;
+    if (isRelevant && !log.upgrade.hasReachedFormat4 && !isStoppedAndUnowned) return;
     this.#vmsBeingReported.add(vm);
     const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
-    if (!isRelevant || !log.upgrade.isLatest)
+    if (!isRelevant || !log.upgrade.hasReachedFormat4)
       return context.effect(() => endReports.remove(vm, end, done));
     const onProposed: Completion<unknown> = (answer) =>
       answer.ok ? endReports.remove(vm, end, done) : done(answer);
@@ -118,7 +118,7 @@ class RestartActor {
       case 'restartHere':
         return this.#attemptRestart(new Restart(vm, knowledge), () => knowledge.self, context);
       case 'restartElsewhere': {
-        const start = new Start(vm, undefined, knowledge, effect.failedOn);
+        const start = new Start(vm, undefined, knowledge, effect.failedHosts);
         return this.#attemptRestart(start, () => start.bootHost, context);
       }
       case 'giveUp':

@@ -5,7 +5,7 @@ import type { StoredSpec, VmPorts } from '../../ports/vms.ts';
 import { stillStartingError, VM_STARTING_REASON } from '../../protocols/vms/errors.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
-import { factsOf } from '../definitions/definition.ts';
+import { vmFactsOfSpec } from '../definitions/definition.ts';
 import type { NodeView } from '../view/view.ts';
 
 export interface SlowProcessDependencies {
@@ -40,7 +40,7 @@ export class SlowProcesses {
     let isMarkedStarting = false;
     const markStarting = (pid: number | null): void => {
       isMarkedStarting = true;
-      const facts = attempt(() => factsOf(vm, spec));
+      const facts = attempt(() => vmFactsOfSpec(vm, spec));
       if (facts.ok)
         slowStartingVms.set(vm, { pid, facts: { ...facts.value, held: VM_STARTING_REASON } });
     };
@@ -63,9 +63,9 @@ export class SlowProcesses {
   ): void {
     const { self, view, ports } = this.#dependencies;
     const pid = view.guests.get(vm)?.pid;
-    const starting = view.slowStartingVms.get(vm);
-    if (pid === undefined && starting)
-      return done(failed(stillStartingError(vm, self, starting.pid)));
+    const slowStart = view.slowStartingVms.get(vm);
+    if (pid === undefined && slowStart)
+      return done(failed(stillStartingError(vm, self, slowStart.pid)));
     const stopWatchingExit =
       isKill && pid ? ports.watchExit?.(pid, () => this.#reportProgress(vm)) : undefined;
     stop((outcome) => {

@@ -25,7 +25,7 @@ import type {
 } from '../../protocols/vms/procedure.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { call, runPlainSteps, type Steps } from '../../util/steps.ts';
+import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { type CallsMessage, callActor, noAnswerError, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
@@ -113,20 +113,21 @@ export class SpawnedVms implements StartChecks {
     );
     router.register(ROUTE_PREFIX, this.#peerCalls, 'lose');
     const { knowledge, domains } = this;
-    const showObstacle = this.#showObstacle.bind(this);
+    const publishObstacle = this.#publishObstacle.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
       knowledge,
       failOver: (vm, done) => this.run(new Failover(vm, knowledge), done),
       catchUpLog: () => this.#definitions.catchUp(() => {}),
-      publishObstacle: showObstacle,
+      publishObstacle: publishObstacle,
     });
     const settings = {
       vms: dependencies.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
       timeoutMs: dependencies.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
     };
-    const unseenDomains = (): readonly string[] => domains.runningHere(dependencies.view.guests);
+    const unlistedDomains = (): readonly string[] =>
+      domains.unlistedRunningDomains(dependencies.view.guests);
     this.shutdown = host.spawn(
-      shutdownActor({ ...dependencies, settings, unlistedDomains: unseenDomains }),
+      shutdownActor({ ...dependencies, settings, unlistedDomains: unlistedDomains }),
     );
     const run = this.run.bind(this);
     this.#restarts =
@@ -137,7 +138,7 @@ export class SpawnedVms implements StartChecks {
           knowledge,
           endReports,
           run,
-          publishObstacle: showObstacle,
+          publishObstacle: publishObstacle,
         }),
       );
     if (ports.domains === undefined) return;
@@ -151,12 +152,12 @@ export class SpawnedVms implements StartChecks {
   }
 
   recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void {
-    runPlainSteps(this.#recheck(vm, plan, wasPrepared), done);
+    runStepsWithoutClock(this.#recheckBeforeStart(vm, plan, wasPrepared), done);
   }
 
   shutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
     const limitMs = this.#dependencies.fencing?.shutdownMs ?? NO_FENCING.shutdownMs;
-    const leftMs = shutdownWaitMs(this.knowledge.recordOf(host), limitMs);
+    const leftMs = shutdownWaitMs(this.knowledge.hostRecordOf(host), limitMs);
     return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }
 
@@ -166,7 +167,7 @@ export class SpawnedVms implements StartChecks {
     this.#restarts?.tell({ type: 'slow', vm });
   }
 
-  #showObstacle(vm: string, obstacle: string): void {
+  #publishObstacle(vm: string, obstacle: string): void {
     const { self: host, applied, ownership } = this.#dependencies;
     const command = { type: 'waits', vm, host, obstacle } as const;
     if (applied.machine.supportsCommand(command))
@@ -183,7 +184,9 @@ export class SpawnedVms implements StartChecks {
     this.run(procedureFor(request.value, this.knowledge), done);
   }
 
-  #perform(...[vm, action, answer, atEnd]: Parameters<ProcedureDependencies['perform']>): void {
+  #perform(
+    ...[vm, action, answer, registerCleanUp]: Parameters<ProcedureDependencies['perform']>
+  ): void {
     const { node, adoption, ownership, placement, endReports, view } = this.#dependencies;
     const done = mapToInput(answer, () => DONE_INPUT);
     switch (action.type) {
@@ -201,9 +204,9 @@ export class SpawnedVms implements StartChecks {
       case 'askAll':
         return askAll(action, this.#sendRequest.bind(this), done);
       case 'putDefinition':
-        return this.#put(vm, action, (put) => {
+        return this.#putDefinition(vm, action, (put) => {
           const { volumes } = this.#dependencies;
-          if (put.ok && volumes) volumes.registry.redefined(vm, action.spec, done);
+          if (put.ok && volumes) volumes.registry.onDefinitionChanged(vm, action.spec, done);
           else done(put);
         });
       case 'recordStop':
@@ -240,17 +243,17 @@ export class SpawnedVms implements StartChecks {
         const problem = this.#check(vm, action.spec);
         if (problem !== null) return answer(failed(problem));
         return this.#ifDisksAreReady(vm, action.spec, answer, () =>
-          this.#admit(vm, action.spec, answer),
+          this.#checkHostNeeds(vm, action.spec, answer),
         );
       }
       case 'prepare': {
         const prepare = (onWait: OnSlowStart, prepared: Completion<void>): void =>
-          atEnd(view.preparations.prepare({ vm, from: null, onWait }, prepared));
+          registerCleanUp(view.preparations.prepare({ vm, from: null, onWait }, prepared));
         return this.#slowProcesses.start(vm, action.spec, prepare, done);
       }
       case 'boot':
         if (action.failoverEpoch) endReports?.add(vm, action.failoverEpoch, 'fenced');
-        if (action.isChecked) return this.#boot(vm, action, done);
+        if (action.wasBootChecked) return this.#boot(vm, action, done);
         return this.#ifDisksAreReady(vm, action.spec, done, () => this.#boot(vm, action, done));
       case 'expectDomain': {
         const spec = this.#definitions.get(vm)?.spec;
@@ -264,7 +267,7 @@ export class SpawnedVms implements StartChecks {
       case 'dropCopies':
         return tellOrFail(node, { ...action, done }, done);
       case 'unregister':
-        return adoption.giveUp(vm, action.isConfirmedOff, done);
+        return adoption.giveUpOwnership(vm, action.isConfirmedOff, done);
       case 'stopGuest': {
         const stop = (done: Completion<void>): void =>
           tellOrFail(node, { ...action, guestName: vm, done }, done);
@@ -275,14 +278,14 @@ export class SpawnedVms implements StartChecks {
     }
   }
 
-  #admit(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {
+  #checkHostNeeds(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {
     const { checkHostNeeds } = this.#dependencies.ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
     if (spec.kind === 'libvirt')
       this.domains.admit(
         vm,
         spec,
-        mapToInput(answer, (doubts) => admittedInput(doubts.length === 0)),
+        mapToInput(answer, (warnings) => admittedInput(warnings.length === 0)),
       );
     else if (checkHostNeeds === undefined) answer(succeeded(admittedInput(true)));
     else
@@ -300,10 +303,12 @@ export class SpawnedVms implements StartChecks {
   }
 
   #ifDisksAreReady(vm: string, spec: StoredSpec, fail: Completion<never>, next: () => void): void {
-    runPlainSteps(this.#checkDisks(vm, spec), (checked) => (checked.ok ? next() : fail(checked)));
+    runStepsWithoutClock(this.#checkDisks(vm, spec), (checked) =>
+      checked.ok ? next() : fail(checked),
+    );
   }
 
-  *#recheck(vm: string, plan: StartPlan, wasPrepared: boolean): Steps<void> {
+  *#recheckBeforeStart(vm: string, plan: StartPlan, wasPrepared: boolean): Steps<void> {
     const isBoot = plan.type === 'boot';
     const spec = isBoot ? plan.spec : this.knowledge.specOf(vm);
     if (spec === null) return;
@@ -311,7 +316,7 @@ export class SpawnedVms implements StartChecks {
       const problem = isBoot ? this.#check(vm, spec) : null;
       if (problem !== null) throw problem;
       yield* this.#checkDisks(vm, spec);
-    } else if (isBoot && plan.isChecked) {
+    } else if (isBoot && plan.wasBootChecked) {
       // A failover's check came before the fencing, while the old process could still write.
       yield* this.#checkOverlays(vm, spec);
     }
@@ -344,7 +349,11 @@ export class SpawnedVms implements StartChecks {
     }
   }
 
-  #put(vm: string, action: PortAction & { type: 'putDefinition' }, done: Completion<void>): void {
+  #putDefinition(
+    vm: string,
+    action: PortAction & { type: 'putDefinition' },
+    done: Completion<void>,
+  ): void {
     const { spec, autostart } = action;
     const put = (templates: readonly BackingFileFingerprint[]): void => {
       // Repeating a definition, as a script may, confirms nothing.

@@ -1,6 +1,6 @@
 /** The question that a migration's source asks its destination: do these paths lead to my volumes? */
 import { z } from 'zod';
-import { findVolume, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { findVolume, readVolumeSamples } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
@@ -42,25 +42,24 @@ export function* answerVolumeQueries(
   host: VolumeHost,
   payload: unknown,
 ): Steps<readonly VolumeAnswer[]> {
-  const { data: questions } = queriesSchema.safeParse(payload);
-  if (questions === undefined)
-    throw protocolViolation('the source sent an invalid list of volumes');
+  const { data: queries } = queriesSchema.safeParse(payload);
+  if (queries === undefined) throw protocolViolation('the source sent an invalid list of volumes');
   const answers: VolumeAnswer[] = [];
-  for (const { file, identity, digests = [] } of questions) {
+  for (const { file, identity, digests = [] } of queries) {
     const verdict = compareVolumeIdentity(identity, yield* findVolume(host, file));
     const needsSamples = verdict === 'unknown' && digests.length > 0;
-    const samples = needsSamples ? yield* samplesOf(host, file, 'quick') : null;
-    const differing = samples === null ? [] : differingSampleIndexes(digests, samples);
-    answers.push({ verdict, differing, machine: host.machine });
+    const samples = needsSamples ? yield* readVolumeSamples(host, file, 'quick') : null;
+    const differingIndexes = samples === null ? [] : differingSampleIndexes(digests, samples);
+    answers.push({ verdict, differing: differingIndexes, machine: host.machine });
   }
   return answers;
 }
 
 export function parseVolumeAnswers(
-  questions: readonly VolumeQuery[],
+  queries: readonly VolumeQuery[],
   payload: unknown,
 ): readonly ComparedVolume[] {
-  return questions.map((question, at) => {
+  return queries.map((question, at) => {
     const { data } = answerSchema.safeParse(Object(payload)[at]);
     if (data !== undefined) return { ...question, ...data };
     throw protocolViolation('the destination sent an invalid answer about a volume');

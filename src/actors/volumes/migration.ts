@@ -1,7 +1,7 @@
 /** A source's checks of the volumes that its VM leaves in place, or copies. */
 
 import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
-import { identifyVolumes, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
+import { identifyVolumes, readVolumeSamples } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { SOURCE_VOLUMES_KEY } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
@@ -22,7 +22,7 @@ export interface MigrationRoute {
   readonly to: string;
   /** The destination runs a release that knows no volumes. */
   readonly isOlder: boolean;
-  readonly compareVolumes: (questions: readonly VolumeQuery[]) => Steps<readonly ComparedVolume[]>;
+  readonly compareVolumes: (queries: readonly VolumeQuery[]) => Steps<readonly ComparedVolume[]>;
 }
 
 /** The key in the launch data, which a restarted source has too. */
@@ -50,13 +50,13 @@ export function* describeWithVolumes(
     .filter(({ file, isShared }) => isShared || shared.some((disk) => disk.file === file))
     .map(({ file }) => file)
     .filter((file) => !provenShared.includes(file) && !copied.some((disk) => disk.file === file));
-  const { unproven, warnings } = yield* checkClaimedShared(route, claimedSharedFiles);
+  const { unprovenVolumes, warnings } = yield* checkClaimedShared(route, claimedSharedFiles);
   const launch = {
     ...description.launch,
     ...(copied.length > 0 && {
       [SOURCE_VOLUMES_KEY]: yield* describeSourceVolumes(route, copied, images),
     }),
-    ...(unproven.length > 0 && { [UNPROVEN_VOLUMES_KEY]: unproven }),
+    ...(unprovenVolumes.length > 0 && { [UNPROVEN_VOLUMES_KEY]: unprovenVolumes }),
     ...(warnings.length > 0 && {
       warnings: [...warnings, ...sanitizeWarnings(description.launch).warnings],
     }),
@@ -78,19 +78,19 @@ export function parseUnprovenVolumes(launchJson: string): readonly NamedVolume[]
  */
 export function* compareFlushedVolumes(
   route: MigrationRoute,
-  unproven: readonly NamedVolume[],
+  unprovenVolumes: readonly NamedVolume[],
 ): Steps<void> {
-  const questions: VolumeQuery[] = [];
-  for (const volume of unproven) {
-    const samples = yield* samplesOf(route.host, volume.file, 'quick');
-    questions.push({ ...volume, digests: samples?.digests });
+  const queries: VolumeQuery[] = [];
+  for (const volume of unprovenVolumes) {
+    const samples = yield* readVolumeSamples(route.host, volume.file, 'quick');
+    queries.push({ ...volume, digests: samples?.digests });
   }
-  for (const { file, verdict, differing, digests = [] } of yield* route.compareVolumes(questions)) {
+  for (const { file, verdict, differing, digests = [] } of yield* route.compareVolumes(queries)) {
     if (verdict === 'different') throw notSharedError(route, file, 'is another volume');
     if (verdict === 'missing') throw notSharedError(route, file, 'is missing');
     if (differing.length === 0) continue;
     // Another VM may be writing to a shareable disk. Those blocks have then changed here too.
-    const freshSamples = yield* samplesOf(route.host, file, 'quick');
+    const freshSamples = yield* readVolumeSamples(route.host, file, 'quick');
     const rewrittenPositions =
       freshSamples === null ? [] : differingSampleIndexes(digests, freshSamples);
     if (differing.some((at) => !rewrittenPositions.includes(at)))
@@ -108,24 +108,29 @@ export function* findSharedFiles(
     .filter(({ machine }) => machine !== host.machine)
     .filter(({ verdict }) => verdict === 'same' || verdict === 'unknown')
     .map(({ file }) => file);
-  const probed = yield* compareVolumes(yield* identifyVolumes(host, candidates, 'migration'));
-  return probed.filter(({ verdict }) => verdict === 'same').map(({ file }) => file);
+  const probedVolumes = yield* compareVolumes(
+    yield* identifyVolumes(host, candidates, 'migration'),
+  );
+  return probedVolumes.filter(({ verdict }) => verdict === 'same').map(({ file }) => file);
 }
 
 function* checkClaimedShared(
   route: MigrationRoute,
   files: readonly string[],
-): Steps<{ readonly unproven: readonly NamedVolume[]; readonly warnings: readonly string[] }> {
+): Steps<{
+  readonly unprovenVolumes: readonly NamedVolume[];
+  readonly warnings: readonly string[];
+}> {
   const { host, from, to } = route;
   const warning = (file: string, why: string): string =>
     `${displayName(file)} is not proven to be the same volume on ${from} and ${to}: ${why}`;
   if (route.isOlder) {
     const why = `${to} runs a release before 0.3.0; upgrade dwcp there`;
     const volumes = yield* identifyVolumes(host, files);
-    return { unproven: [], warnings: volumes.map(({ file }) => warning(file, why)) };
+    return { unprovenVolumes: [], warnings: volumes.map(({ file }) => warning(file, why)) };
   }
   const compared = yield* route.compareVolumes(yield* identifyVolumes(host, files, 'migration'));
-  const unproven: NamedVolume[] = [];
+  const unprovenVolumes: NamedVolume[] = [];
   const warnings = unexaminedPaths(files, compared).map((file) =>
     warning(file, `the agent on ${from} cannot examine it`),
   );
@@ -139,11 +144,11 @@ function* checkClaimedShared(
       );
       continue;
     }
-    unproven.push({ file, identity });
+    unprovenVolumes.push({ file, identity });
     if (verdict === 'unknown' || !(identity.probe ?? identity.issued[0]))
       warnings.push(warning(file, 'it has no identity, so at most samples of it are compared'));
   }
-  return { unproven, warnings };
+  return { unprovenVolumes, warnings };
 }
 
 /** The paths that QEMU has open but the agent cannot follow, as under NFS's `root_squash`. */
@@ -171,7 +176,7 @@ function* describeSourceVolumes(
     // An older destination knows a volume in use only by its lock, which a device does not show.
     if (route.isOlder && hasOverwrite && identity.isDevice) throw cannotCompareError(route, file);
     const needsSamples = topFiles.includes(file) && (hasOverwrite || identity.isDevice);
-    const readResult = needsSamples ? yield* samplesOf(route.host, file, 'thorough') : null;
+    const readResult = needsSamples ? yield* readVolumeSamples(route.host, file, 'thorough') : null;
     const samples = readResult && { summary: readResult.summary, isBlank: readResult.isBlank };
     sources.push({ file, identity, samples });
   }

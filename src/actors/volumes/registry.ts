@@ -9,7 +9,7 @@ import {
   findVolume,
   identifyVolumes,
   isVolumeUnchanged,
-  samplesOf,
+  readVolumeSamples,
 } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
@@ -25,7 +25,7 @@ import type {
 } from '../../ports/volumes.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
-import { homeOf } from '../../protocols/vms/domains/knowledge.ts';
+import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import {
   type BackingVolume,
   backingVolumesToCheck,
@@ -41,10 +41,10 @@ import {
   needsIdentityRenewal,
 } from '../../protocols/volumes/identity.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
-import { type InterruptibleWork, inSlices, mapEach } from '../../util/slices.ts';
+import { type InterruptibleWork, mapInterruptibly, runInSlices } from '../../util/slices.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
-import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
+import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
@@ -54,7 +54,7 @@ const backingSampleSchema = z.object({
   top: z.string().optional(),
   summary: z.string().optional(),
 });
-const VOLUME_RECORDS: DocumentKind<VolumeRecord> = {
+const VOLUME_DOCUMENT_KIND: DocumentKind<VolumeRecord> = {
   prefix: 'volumes/',
   purpose: 'upkeep',
   schema: z.object({
@@ -80,9 +80,9 @@ interface RecordingState {
   readonly volumesByFile: Map<string, NamedVolume>;
   readonly provenShared: Set<string>;
   /** The `FoundVolume.localId` that each path had while its probe was there. */
-  readonly localIds: Map<string, string>;
+  readonly localIdByFile: Map<string, string>;
   /** The samples of backing files, by their chain. Only a commit writes to them, and it shortens that. */
-  readonly backingSummaries: Map<string, string | undefined>;
+  readonly sampleSummaryByChain: Map<string, string | undefined>;
 }
 
 /** Returns those of the files that some other host provably sees. */
@@ -100,15 +100,15 @@ export class VolumeRegistry {
     this.#findSharedFiles = findShared;
     this.#dependencies = dependencies;
     this.#volumeHost = host;
-    this.#records = new Shelf(dependencies, VOLUME_RECORDS);
+    this.#records = new Shelf(dependencies, VOLUME_DOCUMENT_KIND);
     this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
   }
 
   /** Call it regularly for a VM that runs here, with the images that its history has accepted. */
-  keepCurrent(guest: Guest, images: readonly OpenImage[]): void {
+  refreshRecordIfDue(guest: Guest, images: readonly OpenImage[]): void {
     const { clock } = this.#volumeHost;
     const vm = guest.reference.name;
-    const revision = this.#ownRevision(vm);
+    const revision = this.#revisionIfLastOwner(vm);
     const hasNothingToRecord = images.length === 0 && this.#records.get(vm) === null;
     if (revision === null || hasNothingToRecord || this.#isPbft) return;
     const lastRecording = this.#recordings.get(guest);
@@ -117,17 +117,17 @@ export class VolumeRegistry {
     if (clock.nowUs() < recording.dueUs) return;
     this.#recordings.set(guest, recording);
     recording.dueUs = Number.POSITIVE_INFINITY;
-    runSteps(clock, this.#record(guest, images, recording), ({ ok }) => {
+    runSteps(clock, this.#recordVolumes(guest, images, recording), ({ ok }) => {
       recording.dueUs = clock.nowUs() + (ok ? IDENTITY_RENEW_INTERVAL_US : RECORD_RETRY_DELAY_US);
     });
   }
 
   /** Call after a definition has changed. The disks of a running VM are current as they are logged. */
-  redefined(vm: string, spec: StoredSpec | null, done: Completion<void>): void {
+  onDefinitionChanged(vm: string, spec: StoredSpec | null, done: Completion<void>): void {
     const { machine } = this.#dependencies.applied;
     const isRunning = machine.get(vm)?.epoch === (machine.histories.get(vm)?.ranEpoch ?? 0);
-    const isOverruled = spec?.kind === 'qemu' && spec.disksAreCurrent && !isRunning;
-    const isObsolete = this.#records.get(vm) !== null && (isOverruled || !this.#exists(vm));
+    const isDeclaredCurrent = spec?.kind === 'qemu' && spec.disksAreCurrent && !isRunning;
+    const isObsolete = this.#records.get(vm) !== null && (isDeclaredCurrent || !this.#vmExists(vm));
     if (isObsolete && !this.#isPbft) this.#records.put(vm, null, done);
     else done(succeeded(undefined));
   }
@@ -158,7 +158,7 @@ export class VolumeRegistry {
     // An adoption vouches only for the volumes of its own host.
     const currentAt = spec.kind === 'libvirt' && spec.host === host ? spec.currentAt : undefined;
     const isOnDiskHost =
-      spec.kind === 'qemu' || homeOf(spec, applied.machine.histories.get(vm)) === host;
+      spec.kind === 'qemu' || homeHostOf(spec, applied.machine.histories.get(vm)) === host;
     const boot = {
       ...spec,
       vm,
@@ -177,7 +177,7 @@ export class VolumeRegistry {
         compareVolumeIdentity(identity, yield* findVolume(this.#volumeHost, file)) !== 'different'
       )
         continue;
-      const samples = yield* samplesOf(this.#volumeHost, file, 'quick');
+      const samples = yield* readVolumeSamples(this.#volumeHost, file, 'quick');
       if (samples === null || samples.summary === summary) continue;
       const what = `${file}, a backing file of ${top}, has other content on ${host} than "${vm}" last read on ${record.host}`;
       throw wrongVolumeError(boot, what);
@@ -188,13 +188,16 @@ export class VolumeRegistry {
    * The declared disks of a domain that only its home can vouch for, because the log lacks their
    * identities or an operator has overruled them. Null if the domain is at home.
    */
-  unlogged(vm: string, spec: DomainSpec): { home: string; files: readonly string[] } | null {
-    const home = homeOf(spec, this.#dependencies.applied.machine.histories.get(vm));
+  unloggedSharedDisks(
+    vm: string,
+    spec: DomainSpec,
+  ): { home: string; files: readonly string[] } | null {
+    const home = homeHostOf(spec, this.#dependencies.applied.machine.histories.get(vm));
     if (home === null || home === this.#dependencies.self) return null;
     const record = this.#isPbft ? null : this.#records.get(vm);
     const logged =
       record !== null && (spec.currentAt ?? -1) < record.revision ? record.volumes : [];
-    const files = writtenDisksOfSpec(spec)
+    const files = writableDisksOfSpec(spec)
       .map(({ location }) => location)
       .filter((file) => isDeclaredShared(file, spec.sharedDisks))
       .filter((file) => !logged.some((volume) => volume.file === file));
@@ -207,11 +210,11 @@ export class VolumeRegistry {
       this.#dependencies.applied.machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
     return {
       sourceEpoch,
-      ofOtherVms: () => inSlices(this.#volumeHost.clock, this.#usedByOthers(vm)),
+      ofOtherVms: () => runInSlices(this.#volumeHost.clock, this.#volumesUsedByOthers(vm)),
     };
   }
 
-  *#usedByOthers(vm: string): InterruptibleWork<readonly UsedVolume[]> {
+  *#volumesUsedByOthers(vm: string): InterruptibleWork<readonly UsedVolume[]> {
     yield* this.#definitions.parseAll();
     const { machine } = this.#dependencies.applied;
     const vms = new Set([
@@ -219,7 +222,7 @@ export class VolumeRegistry {
       ...this.#definitions.all().keys(),
     ]);
     vms.delete(vm);
-    return (yield* mapEach(vms, (other) => this.#volumesUsedBy(other))).flat();
+    return (yield* mapInterruptibly(vms, (other) => this.#volumesUsedBy(other))).flat();
   }
 
   /** A VM that has not run under this release is known by its paths alone. */
@@ -254,34 +257,38 @@ export class VolumeRegistry {
   #begin(vm: string, revision: number): RecordingState {
     const logged = this.#records.get(vm);
     const { volumes = [], provenShared = [] } = logged?.revision === revision ? logged : {};
-    const identified = new Map(volumes.map((each) => [each.file, each]));
+    const volumesByFile = new Map(volumes.map((each) => [each.file, each]));
     return {
       revision,
       dueUs: 0,
-      volumesByFile: identified,
-      localIds: new Map(),
-      backingSummaries: new Map(),
+      volumesByFile: volumesByFile,
+      localIdByFile: new Map(),
+      sampleSummaryByChain: new Map(),
       provenShared: new Set(provenShared),
     };
   }
 
-  *#record(
+  *#recordVolumes(
     { reference: { name: vm, kind } }: Guest,
     images: readonly OpenImage[],
     recording: RecordingState,
   ): Steps<void> {
     const { revision, provenShared } = recording;
     // The definition of a plain QEMU VM says of each disk whether it is shared.
-    if (kind === 'libvirt') yield* this.#proveUndeclared(vm, images, recording);
+    if (kind === 'libvirt') yield* this.#proveUndeclaredShared(vm, images, recording);
     const volumes: NamedVolume[] = [];
     for (const file of new Set([...images.map((image) => image.file), ...provenShared])) {
       const isShared = images.some((image) => image.file === file && image.isShared);
-      const volume = yield* this.#renew(file, isShared || provenShared.has(file), recording);
+      const volume = yield* this.#renewVolumeIdentity(
+        file,
+        isShared || provenShared.has(file),
+        recording,
+      );
       if (volume !== undefined) volumes.push(volume);
     }
     const backing: BackingVolume[] = [];
-    for (const image of images) backing.push(...(yield* this.#backingOf(image, recording)));
-    const record = VOLUME_RECORDS.schema.parse({
+    for (const image of images) backing.push(...(yield* this.#backingVolumesOf(image, recording)));
+    const record = VOLUME_DOCUMENT_KIND.schema.parse({
       host: this.#dependencies.self,
       revision,
       volumes,
@@ -289,36 +296,36 @@ export class VolumeRegistry {
       provenShared: volumes.map(({ file }) => file).filter((file) => provenShared.has(file)),
     });
     const logged = this.#records.get(vm);
-    if (this.#ownRevision(vm) !== revision) return;
+    if (this.#revisionIfLastOwner(vm) !== revision) return;
     if (JSON.stringify(record) === JSON.stringify(logged)) return;
-    if (logged === null) this.#prune();
+    if (logged === null) this.#pruneRemovedVms();
     yield* call<void>((done) => this.#records.put(vm, record, done));
   }
 
-  *#backingOf(
+  *#backingVolumesOf(
     { file: top, backingFiles, isShared }: OpenImage,
-    { backingSummaries }: RecordingState,
+    { sampleSummaryByChain }: RecordingState,
   ): Steps<readonly BackingVolume[]> {
     const volumes = yield* identifyVolumes(this.#volumeHost, backingFiles);
     if (!isShared) return volumes;
     const backing: BackingVolume[] = [];
     for (const volume of volumes) {
       const key = JSON.stringify([volume, backingFiles]);
-      if (!backingSummaries.has(key))
-        backingSummaries.set(
+      if (!sampleSummaryByChain.has(key))
+        sampleSummaryByChain.set(
           key,
-          (yield* samplesOf(this.#volumeHost, volume.file, 'quick'))?.summary,
+          (yield* readVolumeSamples(this.#volumeHost, volume.file, 'quick'))?.summary,
         );
-      backing.push({ ...volume, top, summary: backingSummaries.get(key) });
+      backing.push({ ...volume, top, summary: sampleSummaryByChain.get(key) });
     }
     return backing;
   }
 
   /** The volume's identity, which is taken again only if the last one no longer serves. */
-  *#renew(
+  *#renewVolumeIdentity(
     file: string,
     isShared: boolean,
-    { volumesByFile, localIds }: RecordingState,
+    { volumesByFile, localIdByFile }: RecordingState,
   ): Steps<NamedVolume | undefined> {
     const previousVolume = volumesByFile.get(file);
     const isCeph = isCephImage(file);
@@ -327,14 +334,14 @@ export class VolumeRegistry {
       return previousVolume;
     if (
       previousVolume &&
-      (yield* isVolumeUnchanged(this.#volumeHost, previousVolume, localIds.get(file)))
+      (yield* isVolumeUnchanged(this.#volumeHost, previousVolume, localIdByFile.get(file)))
     )
       return previousVolume;
     const volumeLookup = isCeph ? null : yield* findVolume(this.#volumeHost, file);
     const [volume] =
       isCeph ||
       previousVolume === undefined ||
-      needsIdentityRenewal(previousVolume.identity, volumeLookup, localIds.get(file))
+      needsIdentityRenewal(previousVolume.identity, volumeLookup, localIdByFile.get(file))
         ? yield* identifyVolumes(this.#volumeHost, [file], isShared ? 'log' : undefined)
         : [previousVolume];
     if (volume === undefined) return undefined;
@@ -343,12 +350,12 @@ export class VolumeRegistry {
       compareVolumeIdentity(volume.identity, now) === 'same' ||
       (volume.identity.probe === null && hasSameInode(volume.identity, now.identity));
     if (volumeLookup && (volume !== previousVolume || isSameVolume(volumeLookup)))
-      localIds.set(file, volumeLookup.localId);
+      localIdByFile.set(file, volumeLookup.localId);
     return volume;
   }
 
   /** An overlay counts as shared only together with its backing files. */
-  *#proveUndeclared(
+  *#proveUndeclaredShared(
     vm: string,
     images: readonly OpenImage[],
     recording: RecordingState,
@@ -368,18 +375,18 @@ export class VolumeRegistry {
     }
   }
 
-  #prune(): void {
-    const removedVms = [...this.#records.names()].filter((vm) => !this.#exists(vm));
+  #pruneRemovedVms(): void {
+    const removedVms = [...this.#records.names()].filter((vm) => !this.#vmExists(vm));
     for (const vm of removedVms.slice(0, PRUNE_BATCH_SIZE)) this.#records.put(vm, null, () => {});
   }
 
   /** The revision of the VM's history. Null if another host has owned the VM since this one. */
-  #ownRevision(vm: string): number | null {
+  #revisionIfLastOwner(vm: string): number | null {
     const history = this.#dependencies.applied.machine.histories.get(vm);
     return history?.lastOwner === this.#dependencies.self ? history.revision : null;
   }
 
-  #exists(vm: string): boolean {
+  #vmExists(vm: string): boolean {
     const isDefined = this.#definitions.document(vm) !== undefined;
     return isDefined || this.#dependencies.applied.machine.get(vm) !== null;
   }

@@ -86,16 +86,16 @@ export class HostVolumes {
   }
 
   /** The last check before a frozen VM is handed to `to`. Completes at once if all was proven. */
-  checkFrozen(to: string, launchJson: string, done: Completion<void>): void {
-    const unproven = parseUnprovenVolumes(launchJson);
-    if (unproven.length === 0) return done(succeeded(undefined));
+  checkVolumesAtSwitchover(to: string, launchJson: string, done: Completion<void>): void {
+    const unprovenVolumes = parseUnprovenVolumes(launchJson);
+    if (unprovenVolumes.length === 0) return done(succeeded(undefined));
     const timeoutError = (): DwcpError => {
-      const files = unproven.map(({ file }) => file).join(', ');
+      const files = unprovenVolumes.map(({ file }) => file).join(', ');
       const what = `${this.#dependencies.self} and ${to} could not compare ${files} in time`;
       const hint = 'Check that the storage answers on both hosts, and migrate again.';
       return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
     };
-    const comparing = compareFlushedVolumes(this.#route(to), unproven);
+    const comparing = compareFlushedVolumes(this.#migrationRouteTo(to), unprovenVolumes);
     withTimeout(this.#volumeHost.clock, SAMPLING_TIMEOUT_US, comparing, timeoutError, done);
   }
 
@@ -111,7 +111,7 @@ export class HostVolumes {
     options: MigrationRequestOptions & { readonly to: string },
   ): Steps<GuestDescription> {
     const { to } = options;
-    const description = yield* describeWithVolumes(this.#route(to), guest, options);
+    const description = yield* describeWithVolumes(this.#migrationRouteTo(to), guest, options);
     checkDiskSizesForPeer(to, this.#dependencies.links.featuresOf(to), description.disks ?? []);
     if (!options.overwriteDisks) return description;
     const { self, view } = this.#dependencies;
@@ -153,14 +153,20 @@ export class HostVolumes {
   /** A home that is down or too old to answer cannot prevent a start. */
   *#checkBoot(vm: string, spec: StoredSpec): Steps<void> {
     yield* this.registry.checkBoot(vm, spec);
-    const unlogged = spec.kind === 'libvirt' ? this.registry.unlogged(vm, spec) : null;
+    const unloggedDisks =
+      spec.kind === 'libvirt' ? this.registry.unloggedSharedDisks(vm, spec) : null;
     const { self: host, links } = this.#dependencies;
-    if (unlogged === null || !links.featuresOf(unlogged.home)?.includes(VOLUMES_FEATURE)) return;
-    const { home, files } = unlogged;
+    if (unloggedDisks === null || !links.featuresOf(unloggedDisks.home)?.includes(VOLUMES_FEATURE))
+      return;
+    const { home, files } = unloggedDisks;
     const volumes = yield* identifyVolumes(this.#volumeHost, files, 'migration');
     if (volumes.length === 0) return;
     const compared = yield* tryCall<readonly ComparedVolume[]>((done) =>
-      runSteps(this.#volumeHost.clock, this.#compare(home, volumes, PEER_ANSWER_TIMEOUT_MS), done),
+      runSteps(
+        this.#volumeHost.clock,
+        this.#compareWithPeer(home, volumes, PEER_ANSWER_TIMEOUT_MS),
+        done,
+      ),
     );
     const mismatch = compared.ok && compared.value.find(({ verdict }) => verdict === 'different');
     if (!mismatch) return;
@@ -169,7 +175,9 @@ export class HostVolumes {
   }
 
   *#findShared(files: readonly string[]): Steps<readonly string[]> {
-    const routes = [...this.#dependencies.view.links.keys()].map((peer) => this.#route(peer));
+    const routes = [...this.#dependencies.view.links.keys()].map((peer) =>
+      this.#migrationRouteTo(peer),
+    );
     const provenFiles: string[] = [];
     for (const route of routes
       .filter(({ isOlder: lacksVolumeSupport }) => !lacksVolumeSupport)
@@ -184,7 +192,7 @@ export class HostVolumes {
     return provenFiles;
   }
 
-  #route(to: string): MigrationRoute {
+  #migrationRouteTo(to: string): MigrationRoute {
     const { self: from, links } = this.#dependencies;
     const lacksVolumeSupport = links.featuresOf(to)?.includes(VOLUMES_FEATURE) === false;
     return {
@@ -192,11 +200,11 @@ export class HostVolumes {
       from,
       to,
       isOlder: lacksVolumeSupport,
-      compareVolumes: (queries) => this.#compare(to, queries),
+      compareVolumes: (queries) => this.#compareWithPeer(to, queries),
     };
   }
 
-  *#compare(
+  *#compareWithPeer(
     peer: string,
     request: readonly VolumeQuery[],
     timeoutMs?: number,
@@ -220,13 +228,13 @@ export class HostVolumes {
 
 function withTimeout<T>(
   clock: Clock,
-  limitUs: number,
+  timeoutUs: number,
   steps: Steps<T>,
   timeoutError: () => DwcpError,
   done: Completion<T>,
 ): void {
   let hasTimedOut = false;
-  const timer = clock.setTimer(clock.nowUs() + limitUs, () => {
+  const timer = clock.setTimer(clock.nowUs() + timeoutUs, () => {
     hasTimedOut = true;
     done(failed(timeoutError()));
   });

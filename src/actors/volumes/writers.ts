@@ -13,7 +13,7 @@ import { hasStorageIdentity, mayBeUsedVolume, overlaps } from '../../protocols/v
 import { DwcpError } from '../../util/errors.ts';
 import type { Steps } from '../../util/steps.ts';
 import type { Shelf } from '../consensus/shelf.ts';
-import { writtenDisksOfSpec } from '../definitions/defined-disks.ts';
+import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
 import type { Definition } from '../definitions/definition.ts';
 
 export interface VolumeLogView {
@@ -42,7 +42,7 @@ export function* refuseOtherWriter(
   const writtenDevices = writtenVolumes.filter(
     ({ identity }) => identity.isDevice && hasStorageIdentity(identity),
   );
-  for (const { location: file, isShareable } of writtenDisksOfSpec(spec)) {
+  for (const { location: file, isShareable } of writableDisksOfSpec(spec)) {
     // A clone of a file system keeps its inodes, so a file needs the proof that it is shared.
     const provenVolume = record?.volumes.find(
       (each) => each.file === file && record.provenShared.includes(file),
@@ -73,7 +73,7 @@ function volumesWrittenByOthers(
     if (other === vm || (owner === fencedHost && owner !== self)) return [];
     const { images = [], isSameRun } = machine.histories.get(other) ?? {};
     const spec = definitions.get(other)?.spec;
-    const disks = spec ? writtenDisksOfSpec(spec) : [];
+    const disks = spec ? writableDisksOfSpec(spec) : [];
     return (records.get(other)?.volumes ?? []).flatMap((volume) => {
       const disk = disks.find(({ location }) => location === volume.file);
       const isOpen = isSameRun

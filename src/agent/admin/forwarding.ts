@@ -53,14 +53,14 @@ export class MigrationForwarder {
 
   constructor(node: DwcpNode) {
     this.#node = node;
-    adminChannels.get(node)?.serve((request) => this.#serve(request));
+    adminChannels.get(node)?.serve((request) => this.#serveForwardedRequest(request));
   }
 
   migrate(request: admin.MigrateRequest, operator: string): FollowedMigration {
     const source = this.#sourceOfVm(request.guest);
     if (source === null) return this.#migrateHere(request, operator);
     const message = adminMethods.migrate.requestSerialize(request);
-    return this.#follow(async () => [
+    return this.#followRemoteMigration(async () => [
       source,
       await this.#call(source, 'migrate', message, operator),
     ]);
@@ -70,7 +70,7 @@ export class MigrationForwarder {
     const source = await this.#sourceOfMigration(migrationId);
     if (source === null) return followCutover(this.#node, migrationId);
     const message = adminMethods.cutover.requestSerialize({ migrationId });
-    return this.#follow(async () => [
+    return this.#followRemoteMigration(async () => [
       source,
       await this.#call(source, 'cutover', message, operator),
     ]);
@@ -105,7 +105,7 @@ export class MigrationForwarder {
   }
 
   /** Whether agents take each other's requests. Older releases do not. */
-  get #forwards(): boolean {
+  get #isForwardingEnabled(): boolean {
     const { consensus, cluster } = this.#node.group();
     return consensus?.engine === 'raft' && Boolean(cluster?.identity);
   }
@@ -115,14 +115,14 @@ export class MigrationForwarder {
     const node = this.#node;
     const owner = node.owners().find(({ vm }) => vm === name)?.owner ?? node.id;
     if (owner === node.id || node.guests().some((guest) => guest.name === name)) return null;
-    if (this.#forwards) return owner;
+    if (this.#isForwardingEnabled) return owner;
     throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${name}" on this host`, {
       hint: `Run the command on ${owner}, which has the VM. Agents pass requests on only under Raft, and once all hosts are upgraded.`,
     });
   }
 
   async #sourceOfMigration(migrationId: string): Promise<string | null> {
-    if (!this.#forwards) return null;
+    if (!this.#isForwardingEnabled) return null;
     const hasMigrationId = (each: { migrationId: string | null }) =>
       each.migrationId === migrationId;
     const { id, placement } = this.#node;
@@ -142,7 +142,7 @@ export class MigrationForwarder {
   }
 
   /** `begin` returns the source, and its answer with the migration's id. */
-  #follow(begin: () => Promise<readonly [string, Buffer]>): FollowedMigration {
+  #followRemoteMigration(begin: () => Promise<readonly [string, Buffer]>): FollowedMigration {
     const progress$ = new Subject<MigrationProgress>();
     const follow = async (): Promise<MigrationReceipt> => {
       const [source, id] = await begin();
@@ -189,10 +189,10 @@ export class MigrationForwarder {
     );
   }
 
-  async #serve(payload: unknown): Promise<string> {
+  async #serveForwardedRequest(payload: unknown): Promise<string> {
     const request = validate(requestSchema, payload, 'a forwarded request', 'Update all agents.');
     const { method, operator } = request;
-    if (method !== 'listGuests' && !this.#forwards) {
+    if (method !== 'listGuests' && !this.#isForwardingEnabled) {
       const what = `"${this.#node.id}" takes no requests from other hosts under pbft`;
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Run the command there.' });
     }

@@ -24,8 +24,8 @@ import { problemFromWire } from './migration-wire.ts';
 
 /** Does not validate the goal; the node does. */
 export function goalFromWire({ type, subject, ...options }: admin.PlanGoal): PlanGoal {
-  const setOptions = Object.entries(options).filter(([, value]) => value);
-  return narrowToUnions({ type, subject, ...Object.fromEntries(setOptions) });
+  const givenOptions = Object.entries(options).filter(([, value]) => value);
+  return narrowToUnions({ type, subject, ...Object.fromEntries(givenOptions) });
 }
 
 export function migrationsFromWire({ moves: migrations, silent }: admin.Moves): GroupMoves {

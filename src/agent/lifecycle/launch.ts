@@ -9,7 +9,7 @@ import type { LogFormat } from '../config-schema.ts';
 import { type GuestFactories, makeGuest } from '../guest-options.ts';
 import { logDestination } from '../log/destination.ts';
 import { ManagedProcess } from './managed-process.ts';
-import { acceptAgentOptions } from './options.ts';
+import { validateAgentOptions } from './options.ts';
 import { RestartingAgent } from './restarting-agent.ts';
 
 /** What differs between the library and the command. */
@@ -31,7 +31,7 @@ export async function launchAgent(
 ): Promise<Agent> {
   const managedProcess = rawOptions?.manageProcess === true ? new ManagedProcess() : null;
   try {
-    return await launch(acceptAgentOptions(rawOptions), hooks, managedProcess);
+    return await launch(validateAgentOptions(rawOptions), hooks, managedProcess);
   } catch (error) {
     managedProcess?.exitUnderSystemd(error);
     throw error;
@@ -87,7 +87,7 @@ async function launch(
   const stop = (): Promise<void> => agent.stop();
   return {
     get node() {
-      return agent.lendNode();
+      return agent.nodeForEmbedder();
     },
     halted,
     stop,

@@ -20,7 +20,7 @@ export class ManagedProcess {
     const reload = (): void => reloadIdentity(() => agent().reloadIdentity(), logger);
     const stop = (signal: NodeJS.Signals): void => {
       logger.info({ signal }, 'stopping; VMs keep running');
-      this.#systemd?.stopping('stopped; VMs keep running');
+      this.#systemd?.notifyStopping('stopped; VMs keep running');
       void agent().stop();
       void agent().ended.then((haltError) => haltError === null && process.exit(0));
     };

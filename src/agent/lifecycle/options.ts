@@ -30,7 +30,7 @@ const OPTION_VALIDATORS: Readonly<Record<keyof StartAgentOptions, Validator<unkn
 };
 
 /** Refuses an unknown option too, because ignoring it could start the agent from the wrong file. */
-export function acceptAgentOptions(rawOptions: unknown): StartAgentOptions {
+export function validateAgentOptions(rawOptions: unknown): StartAgentOptions {
   const validators = new Map(Object.entries(OPTION_VALIDATORS));
   const accepted: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(

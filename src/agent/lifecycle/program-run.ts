@@ -19,7 +19,7 @@ export class EmbedderRun {
   #hasWrappedMethods = false;
   /** Whether a registration now counts as one that a new node would lack. */
   #isTrackingRegistrations = false;
-  #unrepeatableCall: string | null = null;
+  #unrepeatableMethodName: string | null = null;
 
   constructor(
     node: DwcpNode,
@@ -48,7 +48,7 @@ export class EmbedderRun {
    * node fails, but these would be missing without a sign, so they are noted. `onStart` has the same
    * object, so beside it only a call that directly follows this one can be told from its own.
    */
-  lendNode(): DwcpNode {
+  nodeForEmbedder(): DwcpNode {
     const node = this.#node;
     this.#isTrackingRegistrations = true;
     if (this.#onStartResult !== null) {
@@ -58,16 +58,16 @@ export class EmbedderRun {
     }
     if (this.#hasWrappedMethods) return node;
     this.#hasWrappedMethods = true;
-    this.#watch(node, 'eachVm');
-    this.#watch(node, 'elect');
-    this.#watch(node.streams, 'accept');
+    this.#trackRegistrationCalls(node, 'eachVm');
+    this.#trackRegistrationCalls(node, 'elect');
+    this.#trackRegistrationCalls(node.streams, 'accept');
     return node;
   }
 
   /** Throws if a new node would run without some of the embedder's code. */
-  refuseRestart(): void {
-    if (this.#unrepeatableCall === null) return;
-    const what = `the program must restart: a new node would lack its call of ${this.#unrepeatableCall}()`;
+  throwIfNotRestartable(): void {
+    if (this.#unrepeatableMethodName === null) return;
+    const what = `the program must restart: a new node would lack its call of ${this.#unrepeatableMethodName}()`;
     throw new DwcpError('ERR_DWCP_CLOSED', what, {
       hint: 'Start it again; its VMs keep running. To restart within the process, make that call in the option onStart of startAgent.',
     });
@@ -85,10 +85,10 @@ export class EmbedderRun {
     });
   }
 
-  #watch<T extends object>(owner: T, name: keyof T & string): void {
+  #trackRegistrationCalls<T extends object>(owner: T, name: keyof T & string): void {
     const method = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
     Reflect.set(owner, name, (...args: unknown[]): unknown => {
-      if (this.#isTrackingRegistrations) this.#unrepeatableCall ??= name;
+      if (this.#isTrackingRegistrations) this.#unrepeatableMethodName ??= name;
       return method.apply(owner, args);
     });
   }

@@ -57,8 +57,8 @@ export class RestartingAgent {
   }
 
   /** The current node, for the embedder. */
-  lendNode(): DwcpNode {
-    return this.#currentRun.embedderRun.lendNode();
+  nodeForEmbedder(): DwcpNode {
+    return this.#currentRun.embedderRun.nodeForEmbedder();
   }
 
   reloadIdentity(): void {
@@ -81,7 +81,7 @@ export class RestartingAgent {
       else if (end instanceof RestartNeeded) this.#dependencies.logger.warn(end.message);
       else return end;
       if (this.#isStopping) return null;
-      embedderRun.refuseRestart();
+      embedderRun.throwIfNotRestartable();
       this.#currentRun = await startRun(this.#config, this.#dependencies);
       if (this.#isStopping) this.#currentRun.requestStop('stop');
     }

@@ -34,17 +34,17 @@ export class ServiceManager {
     this.#send(status, 'READY=1');
   }
 
-  stopping(status: string): void {
+  notifyStopping(status: string): void {
     this.#send(status, 'STOPPING=1');
   }
 
   /** Returns the exit status, which tells systemd whether to start the agent again. */
   failed(error: unknown): number {
     this.#send(error instanceof Error ? error.message : String(error));
-    return this.#isPermanent(error) ? EXIT_PERMANENT_FAILURE : 1;
+    return this.#isPermanentFailure(error) ? EXIT_PERMANENT_FAILURE : 1;
   }
 
-  #isPermanent(error: unknown): boolean {
+  #isPermanentFailure(error: unknown): boolean {
     if (error instanceof RejoinNeeded) return true;
     if (this.#wasReady || !(error instanceof DwcpError)) return false;
     return (

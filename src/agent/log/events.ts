@@ -23,12 +23,12 @@ class EventLog {
   }
 
   add(event: NodeEvent): void {
-    if (event.type === 'guest') this.#guest(event.guest, event.status);
-    else if (event.type === 'migration') this.#migration(event.status);
-    else if (event.type === 'member') this.#member(event);
+    if (event.type === 'guest') this.#logGuestChange(event.guest, event.status);
+    else if (event.type === 'migration') this.#logMigrationPhase(event.status);
+    else if (event.type === 'member') this.#logMemberHealth(event);
   }
 
-  #guest(vm: string, current: GuestStatus | null): void {
+  #logGuestChange(vm: string, current: GuestStatus | null): void {
     const previous = this.#guests.get(vm);
     if (current === null) this.#guests.delete(vm);
     else this.#guests.set(vm, current);
@@ -41,7 +41,7 @@ class EventLog {
     }
   }
 
-  #migration(status: MigrationStatus): void {
+  #logMigrationPhase(status: MigrationStatus): void {
     const { migrationId, guest: vm, phase, from, to, receipt, error } = status;
     const previous = this.#phasesByMigration.get(migrationId);
     if (phase === previous) return;
@@ -70,7 +70,7 @@ class EventLog {
     }
   }
 
-  #member({ host, health }: Extract<NodeEvent, { type: 'member' }>): void {
+  #logMemberHealth({ host, health }: Extract<NodeEvent, { type: 'member' }>): void {
     if (health === 'dead' && !this.#unreachableHosts.has(host)) {
       this.#unreachableHosts.add(host);
       this.#logger.warn(`${host} is unreachable`);

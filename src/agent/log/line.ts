@@ -35,7 +35,7 @@ export function humanReadableLogLine(line: string): string {
     new Date(Number(record['time'])).toTimeString().slice(0, 8),
     ...(level === 'info' ? [] : [LEVEL_LABELS[level] ?? level]),
     `${formatValue(record['node'])}:`,
-    sentenceOf(record),
+    formatLogMessage(record),
   ];
   // Only the first line of a record starts at the margin, so that no text can pose as a record.
   return escapeControlChars(segments.join(' ')).replace(/\n(?! )/g, '\n  ');
@@ -51,7 +51,7 @@ export function logLineForJournal(line: string, format: 'text' | 'json'): string
   if (format === 'json') {
     return `<${priority}>${line.length > JOURNAL_LINE_LENGTH_MAX ? line.replaceAll('<', '\\u003c') : line}`;
   }
-  const text = escapeControlChars(sentenceOf(record)).replace(/\n\s*/g, ' | ');
+  const text = escapeControlChars(formatLogMessage(record)).replace(/\n\s*/g, ' | ');
   return `<${priority}>${text.slice(0, JOURNAL_LINE_LENGTH_MAX)}`;
 }
 
@@ -59,7 +59,7 @@ function levelOf(record: Record<string, unknown>): string {
   return levels.labels[Number(record['level'])] ?? 'info';
 }
 
-function sentenceOf({ vm, msg, err, hint, ...rest }: Record<string, unknown>): string {
+function formatLogMessage({ vm, msg, err, hint, ...rest }: Record<string, unknown>): string {
   const extraFields = Object.entries(rest)
     .filter(([name, value]) => !HIDDEN_FIELDS.has(name) && value !== null)
     .map(([name, value]) => `${name} ${formatValue(value)}`);

@@ -7,11 +7,11 @@ import { collectDefaultMetrics, type Registry } from 'prom-client';
 import { gauge } from './gauge.ts';
 
 const LAG_SAMPLE_INTERVAL_MS = 100;
-const NEVER_MS = 2 ** 31 - 1;
+const TIMER_DELAY_MS_MAX = 2 ** 31 - 1;
 
 /** Sampling begins with the first scrape. Returns a function that ends it. */
 export function addProcessSeries(registry: Registry): () => void {
-  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: NEVER_MS });
+  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: TIMER_DELAY_MS_MAX });
   const delayHistogram = monitorEventLoopDelay({ resolution: LAG_SAMPLE_INTERVAL_MS });
   let hasEnded = false;
   // A sample is the time since the one before, of which only the excess is lag.

@@ -45,7 +45,7 @@ export class MigrationSpans {
     if (openMigration === null || openMigration?.stage === stage) return [];
     const startMs = openMigration?.startMs ?? nowMs;
     const isFinal = FINAL_PHASES.has(phase);
-    this.#remember(migrationId, isFinal ? null : { startMs, stage, stageStartMs: nowMs });
+    this.#trackMigration(migrationId, isFinal ? null : { startMs, stage, stageStartMs: nowMs });
     const migrationSpan: Span = {
       traceId: migrationId.padStart(32, '0'),
       spanId: spanIdOf(migrationId, side),
@@ -62,7 +62,7 @@ export class MigrationSpans {
     ];
   }
 
-  #remember(migrationId: string, migration: OpenMigration | null): void {
+  #trackMigration(migrationId: string, migration: OpenMigration | null): void {
     this.#migrations.set(migrationId, migration);
     const [oldest = ''] = this.#migrations.keys();
     if (this.#migrations.size > TRACKED_MIGRATIONS_MAX) this.#migrations.delete(oldest);

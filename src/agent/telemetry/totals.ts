@@ -26,7 +26,7 @@ const LEGACY_GAUGE_NAMES = [
   'dwcp_content_cache_write_errors',
 ];
 
-export function addTotalCounters(registry: Registry): void {
+export function mirrorGaugesAsCounters(registry: Registry): void {
   for (const { name, help } of registry.getMetricsAsArray()) {
     if (!LEGACY_GAUGE_NAMES.includes(name)) continue;
     const gauge = registry.getSingleMetric(name) as Gauge;

@@ -5,7 +5,7 @@
 import type { Registry } from 'prom-client';
 import type { DwcpNode, GroupView } from '../../api.ts';
 import type { HostRepute } from '../../ports/group/group.ts';
-import { GROUP_IS_STUCK } from '../../ports/group/ownership.ts';
+import { CLUSTER_STUCK_TEXT } from '../../ports/group/ownership.ts';
 import { faultyReplicasMax } from '../../protocols/consensus/quorum.ts';
 import { gauge } from './gauge.ts';
 
@@ -15,7 +15,7 @@ export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>
   addGroupGauge(
     'dwcp_group_stuck',
     '1 if every voter has been PBFT primary and none made progress.',
-    ({ problem }) => (problem?.includes(GROUP_IS_STUCK) ? 1 : 0),
+    ({ problem }) => (problem?.includes(CLUSTER_STUCK_TEXT) ? 1 : 0),
   );
   addGroupGauge(
     'dwcp_group_tolerated_liars',

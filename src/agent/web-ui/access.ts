@@ -19,7 +19,7 @@ interface Grant {
   readonly expiresAtMs: number;
 }
 
-export class PageAccess {
+export class WebUiAccess {
   readonly #loginLinks = new Map<string, Grant>();
   readonly #sessions = new Map<string, Grant>();
   readonly #nowMs: () => number;
@@ -29,26 +29,30 @@ export class PageAccess {
   }
 
   /** Creates the secret for a login link, valid once and for one minute. */
-  invite(operator: string, isRevoked: () => boolean = () => false): string {
-    return this.#grant(this.#loginLinks, { operator, isRevoked }, LOGIN_LINK_TTL_MS);
+  createLoginSecret(operator: string, isRevoked: () => boolean = () => false): string {
+    return this.#issueGrant(this.#loginLinks, { operator, isRevoked }, LOGIN_LINK_TTL_MS);
   }
 
   /**
    * Exchanges a link's secret for a session secret. Returns null if the secret is unknown, already
    * used or expired.
    */
-  enter(secret: string): string | null {
-    const link = this.#find(this.#loginLinks, secret);
+  redeemLoginSecret(secret: string): string | null {
+    const link = this.#findValidGrant(this.#loginLinks, secret);
     this.#loginLinks.delete(hashSecret(secret));
-    return link === null ? null : this.#grant(this.#sessions, link, SESSION_TTL_MS);
+    return link === null ? null : this.#issueGrant(this.#sessions, link, SESSION_TTL_MS);
   }
 
   /** The operator whose link began the session. Null for an unknown, expired or revoked one. */
   operatorOf(session: string): string | null {
-    return this.#find(this.#sessions, session)?.operator ?? null;
+    return this.#findValidGrant(this.#sessions, session)?.operator ?? null;
   }
 
-  #grant(grants: Map<string, Grant>, holder: Omit<Grant, 'expiresAtMs'>, ttlMs: number): string {
+  #issueGrant(
+    grants: Map<string, Grant>,
+    holder: Omit<Grant, 'expiresAtMs'>,
+    ttlMs: number,
+  ): string {
     const [oldest] = grants.keys();
     if (grants.size >= GRANTS_MAX && oldest !== undefined) grants.delete(oldest);
     const secret = randomBytes(32).toString('base64url');
@@ -56,7 +60,7 @@ export class PageAccess {
     return secret;
   }
 
-  #find(grants: ReadonlyMap<string, Grant>, secret: string): Grant | null {
+  #findValidGrant(grants: ReadonlyMap<string, Grant>, secret: string): Grant | null {
     const grant = grants.get(hashSecret(secret));
     return grant === undefined || grant.expiresAtMs < this.#nowMs() || grant.isRevoked()
       ? null

@@ -6,8 +6,8 @@ import { z } from 'zod';
 import type { DwcpNode } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-export const PAGE_ACTIONS = ['move', 'cancel', 'evacuate'] as const;
-export type PageAction = (typeof PAGE_ACTIONS)[number];
+export const WEB_UI_ACTIONS = ['move', 'cancel', 'evacuate'] as const;
+export type WebUiAction = (typeof WEB_UI_ACTIONS)[number];
 
 export type Action =
   | { readonly type: 'move'; readonly vm: string; readonly to: string }
@@ -19,7 +19,7 @@ export type Action =
     };
 
 /** The permission that each web UI request needs in the `page.actions` setting. */
-export const REQUIRED_PERMISSIONS: Readonly<Record<Action['type'], PageAction>> = {
+export const REQUIRED_PERMISSIONS: Readonly<Record<Action['type'], WebUiAction>> = {
   move: 'move',
   cancel: 'cancel',
   cutover: 'move',

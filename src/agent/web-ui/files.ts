@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
-export interface PageFile {
+export interface StaticFile {
   readonly contentType: string;
   readonly gzipped: Buffer;
 }
@@ -20,7 +20,7 @@ const STATIC_DIRECTORY = fileURLToPath(
 );
 
 /** The gzipped files, keyed by URL path. */
-export function readPageFiles(): ReadonlyMap<string, PageFile> {
+export function readStaticFiles(): ReadonlyMap<string, StaticFile> {
   const packageFile = (name: string, file: string): string =>
     join(dirname(createRequire(import.meta.url).resolve(name)), file);
   const files: Readonly<Record<string, string>> = {

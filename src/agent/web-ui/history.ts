@@ -31,13 +31,13 @@ export class TrafficHistory {
 
   constructor(node: DwcpNode) {
     this.#node = node;
-    this.#lastTotals = this.#count();
+    this.#lastTotals = this.#readTrafficTotals();
     this.#timer = setInterval(() => this.sample(), SAMPLE_INTERVAL_MS).unref();
   }
 
   sample(): void {
     const { atMs, sent, received } = this.#lastTotals;
-    this.#lastTotals = this.#count();
+    this.#lastTotals = this.#readTrafficTotals();
     const seconds = Math.max(0.001, (this.#lastTotals.atMs - atMs) / 1000);
     // The totals drop when a peer is removed, so the rate is clamped at zero.
     const rate = (now: number, previous: number): number => Math.max(0, (now - previous) / seconds);
@@ -76,7 +76,7 @@ export class TrafficHistory {
     clearInterval(this.#timer);
   }
 
-  #count() {
+  #readTrafficTotals() {
     const peers = this.#node.peers();
     const sent = peers.reduce((sum, peer) => sum + peer.wireBytesSent, 0);
     const received = peers.reduce((sum, peer) => sum + peer.wireBytesReceived, 0);

@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { gunzipSync } from 'node:zlib';
 import { DwcpError } from '../../util/errors.ts';
-import type { PageFile } from './files.ts';
+import type { StaticFile } from './files.ts';
 
 /** Request bodies are small: a login secret, or an action with a few names. */
 const BODY_CHARACTERS_MAX = 2048;
@@ -43,7 +43,7 @@ export function answerJson(response: ServerResponse, status: number, document: u
 export function answerFile(
   request: IncomingMessage,
   response: ServerResponse,
-  file: PageFile,
+  file: StaticFile,
 ): void {
   response.setHeader('content-type', file.contentType);
   if (!request.headers['accept-encoding']?.includes('gzip')) response.end(gunzipSync(file.gzipped));

@@ -45,23 +45,23 @@ export class LiveFeed {
     response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' });
     this.#broadcast(this.#buildPatchEvent());
     this.#clients.set(response, { isBehind: false });
-    response.once('close', () => this.#leave(response));
-    this.#send(response, this.#missedSince(lastEventId) ?? this.#snapshot());
+    response.once('close', () => this.#removeClient(response));
+    this.#send(response, this.#patchesMissedSince(lastEventId) ?? this.#snapshotEvent());
     this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref();
     return true;
   }
 
   close(): void {
     for (const response of this.#clients.keys()) response.end();
-    this.#stop();
+    this.#stopTimer();
   }
 
-  #leave(response: ServerResponse): void {
+  #removeClient(response: ServerResponse): void {
     this.#clients.delete(response);
-    if (this.#clients.size === 0) this.#stop();
+    if (this.#clients.size === 0) this.#stopTimer();
   }
 
-  #stop(): void {
+  #stopTimer(): void {
     if (this.#timer !== null) clearInterval(this.#timer);
     this.#timer = null;
   }
@@ -100,12 +100,12 @@ export class LiveFeed {
     this.#revision += 1;
     this.#documentOrder = [...documents.keys()];
     this.#cachedSnapshot = null;
-    const event = this.#event('patch', changes);
-    this.#keep(event);
+    const event = this.#encodeEvent('patch', changes);
+    this.#addToPatchHistory(event);
     return event;
   }
 
-  #keep(event: Buffer): void {
+  #addToPatchHistory(event: Buffer): void {
     this.#patches.push({ revision: this.#revision, event });
     this.#patchBytes += event.length;
     while (
@@ -116,15 +116,15 @@ export class LiveFeed {
     }
   }
 
-  #snapshot(): Buffer {
-    this.#cachedSnapshot ??= this.#event(
+  #snapshotEvent(): Buffer {
+    this.#cachedSnapshot ??= this.#encodeEvent(
       'snapshot',
       this.#documentOrder.map((name) => [name, this.#jsonByDocument.get(name) ?? 'null']),
     );
     return this.#cachedSnapshot;
   }
 
-  #event(type: string, entries: readonly (readonly [string, string])[]): Buffer {
+  #encodeEvent(type: string, entries: readonly (readonly [string, string])[]): Buffer {
     const data = entries.map(([name, text]) => `${JSON.stringify(name)}:${text}`).join();
     return Buffer.from(
       `id: ${this.#bootId}-${this.#revision}\nevent: ${type}\ndata: {${data}}\n\n`,
@@ -135,13 +135,13 @@ export class LiveFeed {
    * The patches that a reconnecting client missed. Null if some were already discarded, or if
    * `lastEventId` comes from an earlier agent process.
    */
-  #missedSince(lastEventId: string | undefined): Buffer | null {
+  #patchesMissedSince(lastEventId: string | undefined): Buffer | null {
     const [boot, revision] = (lastEventId ?? '').split('-');
     if (boot !== this.#bootId || !/^\d+$/.test(revision ?? '')) return null;
-    const missed = this.#patches.filter((patch) => patch.revision > Number(revision));
-    const hasAllPatches = missed.length === this.#revision - Number(revision);
+    const missedPatches = this.#patches.filter((patch) => patch.revision > Number(revision));
+    const hasAllPatches = missedPatches.length === this.#revision - Number(revision);
     return hasAllPatches
-      ? Buffer.concat([RETRY_DIRECTIVE, ...missed.map(({ event }) => event)])
+      ? Buffer.concat([RETRY_DIRECTIVE, ...missedPatches.map(({ event }) => event)])
       : null;
   }
 
@@ -156,7 +156,7 @@ export class LiveFeed {
       // The client skipped updates while its socket was full, so send it a snapshot, but only if
       // the state changed. A large snapshot fills the socket again, which would otherwise repeat
       // forever.
-      if (this.#revision !== sentRevision) this.#send(response, this.#snapshot());
+      if (this.#revision !== sentRevision) this.#send(response, this.#snapshotEvent());
     });
   }
 }

@@ -51,11 +51,11 @@ export class MigrationSummarizer {
     const memoryBytes = Math.max(1, migration.totalBytes);
     const share = Math.round(1000 * Math.max(0, 1 - this.#minRemainingBytes / memoryBytes)) / 1000;
     const endsInMs = estimateTimeLeft(migration);
-    const sentence = this.#sentence(migration, endsInMs, nowMs);
+    const sentence = this.#describeStatus(migration, endsInMs, nowMs);
     return { sentence, share: migration.phase === 'completed' ? 1 : share, endsInMs };
   }
 
-  #sentence(
+  #describeStatus(
     migration: MigrationStatus,
     timeLeft: MigrationSummary['endsInMs'],
     nowMs: number,
@@ -64,10 +64,10 @@ export class MigrationSummarizer {
     if (error !== null) return [error.message, error.hint].filter((text) => text).join('. ');
     if (receipt !== null) {
       const seconds = (receipt.totalMs / 1000).toFixed(1);
-      const unverified = receipt.unverifiedReason
+      const unverifiedSuffix = receipt.unverifiedReason
         ? ` Not verified: ${receipt.unverifiedReason}.`
         : '';
-      return `Migrated in ${seconds} s with ${Math.round(receipt.stoppedMs)} ms of downtime.${unverified}`;
+      return `Migrated in ${seconds} s with ${Math.round(receipt.stoppedMs)} ms of downtime.${unverifiedSuffix}`;
     }
     const isDestination = migration.side === 'destination';
     if (isDestination && migration.phase === 'completed') return `Arrived from ${migration.from}.`;

@@ -6,10 +6,10 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
 import type { FetchHostGuests } from '../inventory.ts';
-import { PageAccess, SESSION_TTL_MS } from './access.ts';
-import { type PageAction, parseAction, performAction, REQUIRED_PERMISSIONS } from './actions.ts';
+import { SESSION_TTL_MS, WebUiAccess } from './access.ts';
+import { parseAction, performAction, REQUIRED_PERMISSIONS, type WebUiAction } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
-import { readPageFiles } from './files.ts';
+import { readStaticFiles } from './files.ts';
 import { TrafficHistory } from './history.ts';
 import { isAllowedHostHeader } from './host-check.ts';
 import { answerError, answerFile, answerJson, answerRefusal, cookieOf, readBody } from './http.ts';
@@ -25,13 +25,13 @@ const SECURITY_HEADERS = {
 
 const SESSION_CHECK_INTERVAL_MS = 2_000;
 
-export interface PageOptions {
+export interface WebUiOptions {
   /** Names under which operators reach this agent, besides its address and `localhost`. */
   readonly hosts?: readonly string[];
   /** The login links and sessions. Without it, no browser can log in. */
-  readonly access?: PageAccess;
+  readonly access?: WebUiAccess;
   /** The allowed actions. Without any, the web UI is read-only. */
-  readonly actions?: readonly PageAction[] | undefined;
+  readonly actions?: readonly WebUiAction[] | undefined;
   /** Asks another host for its VMs. Without it, their state is unknown. */
   readonly guestsOf?: FetchHostGuests;
   readonly logger?: Logger;
@@ -55,10 +55,10 @@ interface Route {
 
 type ViewReader = (query: URLSearchParams) => unknown;
 
-export class Page {
+export class WebUi {
   readonly #node: DwcpNode;
-  readonly #options: PageOptions;
-  readonly #access: PageAccess;
+  readonly #options: WebUiOptions;
+  readonly #access: WebUiAccess;
   /**
    * The cookie's name includes the host id, because cookies ignore ports and two agents may share
    * an address.
@@ -66,15 +66,15 @@ export class Page {
   readonly #cookieName: string;
   readonly #history: TrafficHistory;
   readonly #feed: LiveFeed;
-  readonly #files = readPageFiles();
+  readonly #files = readStaticFiles();
   /** The document of each view, by the view's name. */
   readonly #viewReaders: ReadonlyMap<string, ViewReader>;
 
-  constructor(node: DwcpNode, options: PageOptions) {
+  constructor(node: DwcpNode, options: WebUiOptions) {
     const views = new Views(node, options.actions ?? [], options.guestsOf);
     this.#node = node;
     this.#options = options;
-    this.#access = options.access ?? new PageAccess();
+    this.#access = options.access ?? new WebUiAccess();
     this.#cookieName = `dwcp-${node.id}`;
     this.#history = new TrafficHistory(node);
     this.#feed = new LiveFeed(() => views.all(performance.now()));
@@ -97,7 +97,9 @@ export class Page {
     if (route === null) return false;
     for (const [header, value] of Object.entries(SECURITY_HEADERS))
       response.setHeader(header, value);
-    this.#guard(route, request, response).catch((error) => answerError(response, error));
+    this.#authorizeAndServe(route, request, response).catch((error) =>
+      answerError(response, error),
+    );
     return true;
   }
 
@@ -111,8 +113,8 @@ export class Page {
     // Login needs a POST, so that a link-preview bot cannot use up a single-use link.
     if (path === '/login')
       return { method: 'POST', isPublic: true, serve: (each) => this.#logIn(each) };
-    if (path === '/actions') return { method: 'POST', serve: (each) => this.#act(each) };
-    if (path === '/events') return { method: 'GET', serve: (each) => this.#stream(each) };
+    if (path === '/actions') return { method: 'POST', serve: (each) => this.#serveAction(each) };
+    if (path === '/events') return { method: 'GET', serve: (each) => this.#serveLiveFeed(each) };
     const read = this.#viewReaders.get(path.slice(1).replace(/\.json$/, ''));
     if (read && (path.endsWith('.json') || headers.accept?.startsWith('application/json'))) {
       const serve = async ({ response }: HttpExchange) =>
@@ -129,7 +131,11 @@ export class Page {
   }
 
   /** Every route passes these checks, in this order. */
-  async #guard(route: Route, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #authorizeAndServe(
+    route: Route,
+    request: IncomingMessage,
+    response: ServerResponse,
+  ): Promise<void> {
     const { headers, socket } = request;
     const method = request.method === 'HEAD' ? 'GET' : request.method;
     if (!isAllowedHostHeader(headers.host, socket.localAddress, this.#options.hosts ?? [])) {
@@ -152,7 +158,7 @@ export class Page {
   }
 
   async #logIn({ request, response }: HttpExchange): Promise<void> {
-    const session = this.#access.enter(await readBody(request));
+    const session = this.#access.redeemLoginSecret(await readBody(request));
     if (session === null)
       return answerRefusal(
         response,
@@ -164,7 +170,7 @@ export class Page {
     response.writeHead(204, { 'set-cookie': value }).end();
   }
 
-  async #act({ request, response, operator }: HttpExchange): Promise<void> {
+  async #serveAction({ request, response, operator }: HttpExchange): Promise<void> {
     const { actions = [], logger } = this.#options;
     const action = parseAction(await readBody(request));
     if (!actions.includes(REQUIRED_PERMISSIONS[action.type])) {
@@ -181,7 +187,7 @@ export class Page {
     answerJson(response, 202, await performAction(this.#node, action, operator));
   }
 
-  #stream({ request, response }: HttpExchange): void {
+  #serveLiveFeed({ request, response }: HttpExchange): void {
     if (!this.#feed.connect(response, request.headers['last-event-id'] as string | undefined)) {
       return answerRefusal(
         response,

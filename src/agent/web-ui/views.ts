@@ -7,7 +7,7 @@ import {
   type FetchHostGuests,
   type HostReports,
 } from '../inventory.ts';
-import type { PageAction } from './actions.ts';
+import type { WebUiAction } from './actions.ts';
 import { MigrationSummarizer, type MigrationSummary } from './migration-story.ts';
 
 export const VIEWS = ['moves', 'vms', 'inventory', 'hosts', 'group'] as const;
@@ -29,7 +29,7 @@ const HOST_REPORT_INTERVAL_MS = 1_000;
 
 export class Views {
   readonly #node: DwcpNode;
-  readonly #actions: readonly PageAction[];
+  readonly #actions: readonly WebUiAction[];
   #summarizers = new Map<string, MigrationSummarizer>();
   readonly #guestsOf: FetchHostGuests;
   #hostReports: HostReports = { guests: new Map(), defined: [] };
@@ -37,7 +37,7 @@ export class Views {
 
   constructor(
     node: DwcpNode,
-    actions: readonly PageAction[],
+    actions: readonly WebUiAction[],
     guestsOf: FetchHostGuests = () => Promise.reject(),
   ) {
     this.#guestsOf = guestsOf;
@@ -56,10 +56,10 @@ export class Views {
   #documents(view: View, nowMs: number): Documents {
     const entries = {
       moves: () => this.#migrationDocuments(nowMs),
-      vms: () => this.#vms(),
-      inventory: () => this.#inventory(nowMs),
+      vms: () => this.#vmDocuments(),
+      inventory: () => this.#inventoryDocuments(nowMs),
       hosts: () => this.#hosts(),
-      group: () => this.#group(),
+      group: () => this.#groupDocuments(),
     };
     return new Map(entries[view]().map(([name, document]) => [`${view}/${name}`, document]));
   }
@@ -79,7 +79,7 @@ export class Views {
     return migrations;
   }
 
-  #vms(): readonly (readonly [string, object])[] {
+  #vmDocuments(): readonly (readonly [string, object])[] {
     const localGuests = new Map(this.#node.guests().map((guest) => [guest.name, guest]));
     const owned = this.#node.owners().map(({ vm, owner, epoch, movingTo }) => {
       const guest = localGuests.get(vm);
@@ -94,7 +94,7 @@ export class Views {
     return [...owned, ...unloggedVms];
   }
 
-  #inventory(nowMs: number): readonly (readonly [string, object])[] {
+  #inventoryDocuments(nowMs: number): readonly (readonly [string, object])[] {
     if (nowMs >= this.#nextReportAtMs) {
       this.#nextReportAtMs = Number.POSITIVE_INFINITY;
       void collectHostReports(this.#node, this.#guestsOf).then((reports) => {
@@ -114,7 +114,7 @@ export class Views {
     ]);
   }
 
-  #group(): readonly (readonly [string, object])[] {
+  #groupDocuments(): readonly (readonly [string, object])[] {
     const { id } = this.#node;
     return [
       [

@@ -39,8 +39,12 @@ function sectionLines(section: Section, comparison: Comparison | null): readonly
       : []),
     ...annotations(bench, result, comparison).map(({ label, text }) => line(label, text)),
   ]);
-  const published = PUBLISHED.filter((figure) => figure.bench === bench).map(
+  const publishedLines = PUBLISHED.filter((figure) => figure.bench === bench).map(
     (figure) => `  ${publishedLine(figure)}\n${line('source', figure.source)}`,
   );
-  return [`${group}: ${bench}`, ...(error === null ? cases : [`  FAILED ${error}`]), ...published];
+  return [
+    `${group}: ${bench}`,
+    ...(error === null ? cases : [`  FAILED ${error}`]),
+    ...publishedLines,
+  ];
 }

@@ -15,7 +15,10 @@ export function addCutoverCommand(program: Command): void {
     withAgent(options, async (client) => {
       const isPlan = (await client.plans()).some((plan) => plan.id === id);
       if (isPlan) return followPlan(client, options, await client.cutoverPlan(id));
-      printReceipt(await withProgress(options, (show) => client.cutover(id, show)), options);
+      printReceipt(
+        await withProgress(options, (showProgress) => client.cutover(id, showProgress)),
+        options,
+      );
     }),
   );
 }

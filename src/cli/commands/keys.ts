@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
 import { withAuthorityLock } from '../../identity/authority-lock.ts';
-import { loadAuthority, saveAuthority, saveNode } from '../../identity/files.ts';
+import { loadAuthority, saveAuthority, saveNodeIdentity } from '../../identity/files.ts';
 import { CRL_VALIDITY_DAYS, CRL_VALIDITY_DAYS_MAX } from '../../identity/list-days.ts';
 import { checkNodeId } from '../../identity/node-id.ts';
 import type { CrlSigningReceipt } from '../../identity/revocation-signing.ts';
@@ -62,14 +62,14 @@ export function addKeysCommands(program: Command): void {
       const { recordIssued } = await import('../../identity/revocation-signing.ts');
       const identity = await issueNode(loadAuthority(options.dir), node);
       recordIssued(options.dir, identity.certificatePem);
-      const files = saveNode(options.out ?? join(options.dir, node), identity);
+      const files = saveNodeIdentity(options.out ?? join(options.dir, node), identity);
       printResult(options, files, Object.values(files).join('\n'));
     });
   addRevocationCommands(keys);
 }
 
 function addRevocationCommands(keys: Command): void {
-  const days = `days for which the CRL is valid, 1 to ${CRL_VALIDITY_DAYS_MAX}`;
+  const daysHelp = `days for which the CRL is valid, 1 to ${CRL_VALIDITY_DAYS_MAX}`;
   addCommand(
     keys,
     'revoke <node>',
@@ -78,7 +78,7 @@ function addRevocationCommands(keys: Command): void {
   )
     .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
     .option('--serial <number>', 'revoke only this serial number, as openssl prints it')
-    .option('--days <days>', days, `${CRL_VALIDITY_DAYS}`)
+    .option('--days <days>', daysHelp, `${CRL_VALIDITY_DAYS}`)
     .action(async (node: string, options: RevokeOptions) => {
       const { signNextCrl } = await import('../../identity/revocation-signing.ts');
       checkNodeId(node);
@@ -98,7 +98,7 @@ function addRevocationCommands(keys: Command): void {
     'dwcp keys crl --dir ./dwcp-keys',
   )
     .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
-    .option('--days <days>', days, `${CRL_VALIDITY_DAYS}`)
+    .option('--days <days>', daysHelp, `${CRL_VALIDITY_DAYS}`)
     .action(async (options: RevokeOptions) => {
       const { signNextCrl } = await import('../../identity/revocation-signing.ts');
       const crlReceipt = await withAuthorityLock(options.dir, () =>

@@ -78,10 +78,10 @@ export function addMigrateCommand(program: Command): void {
     warnOfPostcopy(options);
     const requestedOptions = parseMigrateOptions(options);
     const result = await withAgent(options, (client) =>
-      withProgress<MigrationProgress | MigrationReceipt>(options, (show) =>
+      withProgress<MigrationProgress | MigrationReceipt>(options, (showProgress) =>
         options.hold
-          ? client.hold(vm, requestedOptions, show)
-          : client.migrate(vm, requestedOptions, show),
+          ? client.hold(vm, requestedOptions, showProgress)
+          : client.migrate(vm, requestedOptions, showProgress),
       ),
     );
     if (!('phase' in result)) return printReceipt(result, options);
@@ -94,7 +94,7 @@ export function addMigrateCommand(program: Command): void {
 /** Shows the progress of `run`: on stderr, or with `--json` as one line for each sample. */
 export async function withProgress<T>(
   { json }: JsonOption,
-  run: (show: (progress: MigrationProgress) => void) => Promise<T>,
+  run: (showProgress: (progress: MigrationProgress) => void) => Promise<T>,
 ): Promise<T> {
   if (json) return run((progress) => process.stdout.write(`${JSON.stringify({ progress })}\n`));
   const display = createMigrationDisplay();

@@ -5,7 +5,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { addConnectionOptions, type ConnectionOptions } from '../agent-connection.ts';
 import { addCommand } from '../output.ts';
 
-interface FencedOptions extends ConnectionOptions {
+interface RecoveryCommandOptions extends ConnectionOptions {
   readonly hostIsFenced?: true;
   readonly dryRun?: true;
 }
@@ -22,7 +22,7 @@ export function addRecoverCommand(group: Command): void {
       'confirm that every unreachable host is powered off; if they return together and reach no survivor, VMs run twice',
     )
     .option('--dry-run', 'only show what would happen, and what may be lost');
-  addConnectionOptions(command).action(async (options: FencedOptions) => {
+  addConnectionOptions(command).action(async (options: RecoveryCommandOptions) => {
     if (!options.hostIsFenced && !options.dryRun) {
       throw confirmationRequiredError(
         'recovering needs --host-is-fenced, which confirms that every unreachable host is powered off',
@@ -40,7 +40,7 @@ export function addHostRecoveryCommands(host: Command): void {
     'take over and restart all VMs of a host that is powered off',
     'dwcp host claim host-b --host-is-fenced',
   ).option('--host-is-fenced', '(required) confirm that the host is powered off');
-  addConnectionOptions(claim).action(async (deadHost: string, options: FencedOptions) => {
+  addConnectionOptions(claim).action(async (deadHost: string, options: RecoveryCommandOptions) => {
     if (!options.hostIsFenced) {
       throw confirmationRequiredError(
         `claiming the VMs of ${deadHost} needs --host-is-fenced, which confirms that it is powered off`,

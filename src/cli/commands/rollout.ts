@@ -3,7 +3,7 @@
  */
 import { Argument, type Command, InvalidArgumentError } from 'commander';
 import {
-  FLAGS,
+  FEATURE_FLAGS,
   type Flag,
   type FlagStatus,
   ROLLOUT_ORDERS,
@@ -35,7 +35,7 @@ export function addRolloutCommands(program: Command): void {
     .addHelpText('after', '\nExample:\n  dwcp rollout start encoding-v3 --config agent.yaml');
   const addSubcommand = (name: string, help: string, argument = '<flag>'): Command => {
     const example = `dwcp rollout ${name} encoding-v3 --config agent.yaml`;
-    const flag = new Argument(argument, 'the feature flag').choices(FLAGS);
+    const flag = new Argument(argument, 'the feature flag').choices(FEATURE_FLAGS);
     return addConnectionOptions(addCommand(rollout, name, help, example).addArgument(flag));
   };
   addSubcommand('start', 'start a rollout; hosts outside the first step turn the flag off')

@@ -6,7 +6,7 @@ import { CONFIG_DEFAULT_HELP, requireConfigFile } from '../../agent/config-file.
 import { loadConfig } from '../agent-connection.ts';
 import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
-import { type ServicePaths, servicePaths, systemdFiles, systemdUnit } from '../systemd-unit.ts';
+import { agentUnitText, type ServicePaths, servicePaths, systemdFiles } from '../systemd-unit.ts';
 
 interface ServiceOptions extends JsonOption {
   readonly config?: string;
@@ -29,7 +29,7 @@ export function addServiceCommand(program: Command): void {
         const files = writeUnits(options.write, service);
         return printResult(options, { files }, files.map((file) => `wrote ${file}`).join('\n'));
       }
-      const unit = systemdUnit(service);
+      const unit = agentUnitText(service);
       printResult(options, { unit }, unit.trimEnd());
     });
 }

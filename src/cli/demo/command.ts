@@ -11,7 +11,7 @@ import {
 import { type DemoCluster, startDemoCluster } from '../../lab/cluster.ts';
 import { createDemoDiskArguments } from '../../lab/demo-disk.ts';
 import { buildFirmwareGuest } from '../../lab/firmware-guest.ts';
-import { demoQemu, linuxGuest } from '../../lab/linux-guest.ts';
+import { demoQemu, prepareDemoLinuxGuest } from '../../lab/linux-guest.ts';
 import { TickWatch } from '../../lab/tick-watch.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
@@ -56,7 +56,7 @@ export async function runDemoCommand(options: DemoCommandOptions): Promise<void>
       process.exitCode = wanResult.exitCode;
       return;
     }
-    report(`internet mode on loopback, without a WAN: ${wanResult.whyNot}`);
+    report(`internet mode on loopback, without a WAN: ${wanResult.unavailableReason}`);
   }
   const path =
     options.inside === undefined ? localDemoPath(requestedOptions) : parseDemoPath(options.inside);
@@ -73,7 +73,7 @@ function rerunArguments(
     allowPostcopy,
     disk,
     electionMs,
-    isTrusting,
+    trustsPeers,
     ...requestedOptions
   }: RequestedDemoOptions,
   { json, requireTransport }: DemoCommandOptions,
@@ -93,7 +93,7 @@ function rerunArguments(
     ...(disk ? ['--disk'] : []),
     ...['--transport', transport, '--election-ms', `${electionMs}`],
     ...(requireTransport ? ['--require-transport'] : []),
-    ...(isTrusting ? [] : ['--trust', 'none']),
+    ...(trustsPeers ? [] : ['--trust', 'none']),
     ...(json ? ['--json'] : []),
   ];
 }
@@ -121,13 +121,13 @@ async function runDemoOverPath(
     let guestOptions: object = { memoryBytes, dirtyBytesPerSec };
     // Loopback stands in for a trusted datacenter network, so frames are checksummed but not
     // encrypted.
-    const { transport, requireTransport, electionMs, isTrusting } = requestedOptions;
-    const encryption = isTrusting && requestedOptions.mode === 'datacenter' ? 'off' : 'on';
+    const { transport, requireTransport, electionMs, trustsPeers } = requestedOptions;
+    const encryption = trustsPeers && requestedOptions.mode === 'datacenter' ? 'off' : 'on';
     let qemuArguments: readonly string[] = [];
     let settings: Readonly<Record<string, unknown>> = {
       // Log errors only, or each agent would warn that encryption is off.
       log: { level: 'error' },
-      group: { electionMs, ...(isTrusting ? {} : { consensus: 'pbft' }) },
+      group: { electionMs, ...(trustsPeers ? {} : { consensus: 'pbft' }) },
       link: { mode: requestedOptions.mode, encryption, transport, requireTransport },
     };
     let accelerator: AcceleratorChoice | null = null;
@@ -140,7 +140,7 @@ async function runDemoOverPath(
       signal.throwIfAborted();
       report(`accelerator: ${describeAccelerator(accelerator)}`);
       if (accelerator.system === 'linux')
-        qemuArguments = (await linuxGuest(requestedOptions, accelerator.accel)).args;
+        qemuArguments = (await prepareDemoLinuxGuest(requestedOptions, accelerator.accel)).args;
       settings = { ...settings, qemu };
     }
     signal.throwIfAborted();
@@ -154,7 +154,7 @@ async function runDemoOverPath(
       accelerator = LIBVIRT_DEMO_ACCELERATOR;
       signal.throwIfAborted();
     } else {
-      const liarOptions = isTrusting ? {} : LIAR_CLUSTER_OPTIONS;
+      const liarOptions = trustsPeers ? {} : LIAR_CLUSTER_OPTIONS;
       localCluster = await startDemoCluster({ settings, signal, ...path.cluster, ...liarOptions });
       cluster = localCluster;
       if (accelerator?.system === 'firmware') {
@@ -183,7 +183,7 @@ async function runDemoOverPath(
       ...(accelerator ?? NO_ACCELERATOR),
     };
     const document =
-      isTrusting || localCluster === null
+      trustsPeers || localCluster === null
         ? migrationSummary
         : { ...migrationSummary, ...(await waitForAccusation(localCluster)) };
     display.stop();
@@ -226,7 +226,7 @@ type RequestedDemoOptions = RequestedAccelerator &
     readonly requireTransport: boolean;
     readonly electionMs: number;
     /** False for `--trust none`, in which the demo runs four hosts and one of them is Byzantine. */
-    readonly isTrusting: boolean;
+    readonly trustsPeers: boolean;
   };
 
 /** Loopback, or the RDMA device's address when RDMA is requested: loopback has no RDMA device. */
@@ -313,12 +313,12 @@ function parseDemoOptions(options: DemoCommandOptions): RequestedDemoOptions {
   }
   const dirtyBytesPerSec = parseBytes(dirtyRate);
   const rest = { profile, memoryBytes, dirtyBytesPerSec, allowPostcopy, disk };
-  const isTrusting = options.trust !== 'none';
+  const trustsPeers = options.trust !== 'none';
   const vm = {
     accel: options.accel ?? 'auto',
     prefersLinux: allowPostcopy || mode !== 'datacenter',
   };
-  return { guest, mode, ...rest, ...vm, transport, requireTransport, electionMs, isTrusting };
+  return { guest, mode, ...rest, ...vm, transport, requireTransport, electionMs, trustsPeers };
 }
 
 function invalidOptionError(option: string, value: string, allowed: string): DwcpError {

@@ -55,8 +55,9 @@ export function parseDemoPath(json: string): DemoPath {
  */
 export async function rerunDemoOnWan(
   args: readonly string[],
-): Promise<{ readonly exitCode: number } | { readonly whyNot: string }> {
-  if (process.getuid?.() !== 0) return { whyNot: 'a WAN between network namespaces needs root' };
+): Promise<{ readonly exitCode: number } | { readonly unavailableReason: string }> {
+  if (process.getuid?.() !== 0)
+    return { unavailableReason: 'a WAN between network namespaces needs root' };
   const { withWan } = await import('../../lab/wan/wan.ts');
   let hasBegun = false;
   try {
@@ -66,7 +67,7 @@ export async function rerunDemoOnWan(
     });
   } catch (error) {
     if (hasBegun || !(error instanceof DwcpError)) throw error;
-    return { whyNot: error.message };
+    return { unavailableReason: error.message };
   }
 }
 

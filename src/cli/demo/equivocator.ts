@@ -10,12 +10,16 @@ import { decodeDomain, decodeStatement, encodeStatement } from '../../protocols/
 import type { MemberId } from '../../protocols/pbft/types.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 
-/** `deceived` are the peers that get the false votes. */
-export function equivocator(group: string, self: MemberId, deceived: readonly string[]): Tamper {
+/** `deceivedPeers` are the peers that get the false votes. */
+export function equivocator(
+  group: string,
+  self: MemberId,
+  deceivedPeers: readonly string[],
+): Tamper {
   const digest = sha256Hex(NULL_BATCH);
   return (privateKey) => (peer, body) => {
     const message = decodeMessage(group, body);
-    if (message?.type !== 'statement' || !deceived.includes(peer)) return [body];
+    if (message?.type !== 'statement' || !deceivedPeers.includes(peer)) return [body];
     const domain = decodeDomain(message.signed.statement);
     const decodedStatement =
       domain === null ? null : decodeStatement(domain, message.signed.statement);

@@ -79,21 +79,21 @@ function whyBootFails({
     timeout: timeoutMs,
     signal,
   });
-  let [serial, errors, hasBooted] = ['', '', false];
+  let [serial, stderrText, hasBooted] = ['', '', false];
   child.stdout.setEncoding('latin1').on('data', (text: string) => {
     hasBooted ||= (serial + text).includes(bootMarker);
     serial = (serial + text).slice(-OUTPUT_CHARS_KEPT);
     if (hasBooted) child.kill('SIGKILL');
   });
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
-    errors = (errors + text).slice(0, OUTPUT_CHARS_KEPT);
+    stderrText = (stderrText + text).slice(0, OUTPUT_CHARS_KEPT);
   });
   child.on('error', (error) => {
-    errors = error.message;
+    stderrText = error.message;
   });
   return new Promise((resolve) => {
     child.once('close', () => {
-      const errorText = errors
+      const errorText = stderrText
         .split('\n')
         .find((line) => line !== '' && !line.includes('warning:'));
       const fallbackReason = child.killed

@@ -3,7 +3,7 @@ import { Command } from 'commander';
 import { realDependencies } from '../../actors/assembly/real-dependencies.ts';
 import { startNodeFrom } from '../../actors/assembly/start.ts';
 import { consensusGroupNameOf } from '../../actors/consensus/engine.ts';
-import { votersOf } from '../../actors/consensus/voters.ts';
+import { configuredInitialVoters } from '../../actors/consensus/voters.ts';
 import { createPbftDependencies } from '../../actors/pbft/open.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
@@ -29,7 +29,7 @@ async function lyingLibrary(): Promise<Library> {
         onSpawned: ({ ownership }) => keepClaimingOthersVms(options.id, ownership),
         makePbft: () => ({
           open: (storage, identity) => {
-            const members = votersOf(options);
+            const members = configuredInitialVoters(options);
             const self = members.indexOf(options.id) + 1;
             const tamper = equivocator(consensusGroupNameOf(members, sha256Hex), self, [
               DECEIVED_HOST,

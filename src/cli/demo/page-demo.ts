@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { PAGE_ACTIONS } from '../../agent/web-ui/actions.ts';
+import { WEB_UI_ACTIONS } from '../../agent/web-ui/actions.ts';
 import { RoundRobinMigrator } from '../../lab/carousel.ts';
 import { startDemoCluster } from '../../lab/cluster.ts';
 import { withCleanUp } from '../../lab/interruption.ts';
@@ -26,7 +26,7 @@ export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
   const clusterStarting = startDemoCluster({
     signal: stopController.signal,
     settings: {
-      page: { actions: PAGE_ACTIONS },
+      page: { actions: WEB_UI_ACTIONS },
       group: { electionMs: options.electionMs },
       link: { mode: 'datacenter', maxBandwidth: '8MiB/s' },
     },
@@ -37,10 +37,10 @@ export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
   };
   await withCleanUp(stop, async () => {
     const cluster = await clusterStarting;
-    const carousel = new RoundRobinMigrator(cluster);
+    const migrator = new RoundRobinMigrator(cluster);
     for (const [vm, host] of Object.entries(INITIAL_HOST_BY_VM))
-      await carousel.board(vm, host, GUEST_OPTIONS);
-    const url = await carousel.client('a').openPage();
+      await migrator.startVmWhenReady(vm, host, GUEST_OPTIONS);
+    const url = await migrator.client('a').openPage();
     const config = join(cluster.directory, 'a.yaml');
     report(
       `web and db keep migrating for ${seconds} s, or until Ctrl-C; migrate mail and wiki from the web UI`,
@@ -50,7 +50,7 @@ export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
     const endMs = performance.now() + seconds * 1000;
     const keepMigrating = async (vm: string): Promise<void> => {
       while (performance.now() < endMs && !stopController.signal.aborted) {
-        const outcome = await migrateAndDescribe(carousel, vm);
+        const outcome = await migrateAndDescribe(migrator, vm);
         if (!stopController.signal.aborted) report(`${vm}: ${outcome}`);
         await delay(MIGRATION_PAUSE_MS);
       }
@@ -63,9 +63,9 @@ export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
  * Migrates the VM once and describes the outcome. Errors are expected, since the user may cancel
  * the migration or start another.
  */
-async function migrateAndDescribe(carousel: RoundRobinMigrator, vm: string): Promise<string> {
+async function migrateAndDescribe(migrator: RoundRobinMigrator, vm: string): Promise<string> {
   try {
-    const { from, to, stoppedMs } = await carousel.turn(vm);
+    const { from, to, stoppedMs } = await migrator.migrateToNextHost(vm);
     return `migrated from ${from} to ${to}, downtime ${Math.round(stoppedMs)} ms`;
   } catch (error) {
     if (error instanceof DwcpError) return error.message;

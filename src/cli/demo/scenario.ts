@@ -130,7 +130,7 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
   await delay(WORKLOAD_RUN_MS);
   watch?.reset();
   const before = await findSoleOwner(cluster, watch);
-  const loggedBefore = await waitForLoggedOwner(cluster, before.node, options);
+  const loggedOwnerBefore = await waitForLoggedOwner(cluster, before.node, options);
   const receipt = await source.migrate(
     DEMO_VM_NAME,
     {
@@ -142,8 +142,12 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
     options.onProgress,
   );
   const after = await waitForWorkingOwner(cluster, watch);
-  const loggedAfter = await waitForLoggedOwner(cluster, after.node, options);
-  const owner = { before: loggedBefore.owner, after: loggedAfter.owner, epoch: loggedAfter.epoch };
+  const loggedOwnerAfter = await waitForLoggedOwner(cluster, after.node, options);
+  const owner = {
+    before: loggedOwnerBefore.owner,
+    after: loggedOwnerAfter.owner,
+    epoch: loggedOwnerAfter.epoch,
+  };
   const peer = await waitForLink(cluster, 'a', 'b');
   const document = buildDemoDocument(options, mode, receipt, before, after, owner, peer);
   return options.disk ? await runWithReturnMigration(cluster, options, document) : document;

@@ -13,7 +13,7 @@ export function probeAllowList(host: DoctorHost): readonly Finding[] {
   const { file, dataDir, libvirt } = config;
   const allowedDirectories = allowedDirectoriesFor('image', libvirt?.allow ?? {});
   const refusedPathsText = storagePools(host, [dirname(file), dataDir])
-    .flatMap(({ paths, objection }) => (objection === null ? paths : []))
+    .flatMap(({ paths, exclusionReason }) => (exclusionReason === null ? paths : []))
     .filter((path) => !isInsideDirectories(path, allowedDirectories))
     .join(', ');
   if (refusedPathsText === '') return [okFinding('allow list', allowedDirectories.join(', '))];

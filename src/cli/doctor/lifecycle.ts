@@ -54,13 +54,13 @@ function probeLibvirtGuests(host: DoctorHost, name: string): Finding | null {
 }
 
 function probeMounts(host: DoctorHost): Finding {
-  const mounted = fileSystemTypesByMount(host);
+  const typesByMountPoint = fileSystemTypesByMount(host);
   const unmounted = configuredMounts(host).filter(
     // Removable media are rarely mounted.
     (mountPoint) =>
-      !mounted.has(mountPoint) &&
+      !typesByMountPoint.has(mountPoint) &&
       !mountPoint.startsWith('/media/') &&
-      !mounted.has(host.realPath(mountPoint)),
+      !typesByMountPoint.has(host.realPath(mountPoint)),
   );
   if (unmounted.length === 0) return okFinding('mounts', 'all configured mounts are up');
   const value = `not mounted, so no VM with files there can run here: ${unmounted.join(', ')}`;

@@ -4,7 +4,7 @@
  */
 
 import {
-  readSelectedValue,
+  parseSysfsChoice,
   THP_SHMEM_SETTING_PATH,
 } from '../../hypervisors/qemu/direct/huge-pages.ts';
 import { trackingFix, trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
@@ -85,7 +85,7 @@ function probeFreeMemory(host: DoctorHost): Finding {
  */
 function probeHugePages(host: DoctorHost): Finding {
   const name = 'huge pages';
-  const setting = readSelectedValue(host.readText(THP_SHMEM_SETTING_PATH) ?? '') ?? 'unsupported';
+  const setting = parseSysfsChoice(host.readText(THP_SHMEM_SETTING_PATH) ?? '') ?? 'unsupported';
   const total = Math.round(meminfoBytes(host, 'HugePages_Total') / 1024);
   const free = Math.round(meminfoBytes(host, 'HugePages_Free') / 1024);
   const poolText = `pool ${free} free of ${total}`;

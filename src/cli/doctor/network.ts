@@ -40,12 +40,12 @@ function probeCongestionControl(host: DoctorHost): Finding {
     const modprobeCommand = absent.map((each) => `modprobe tcp_${each}`).join(' && ');
     return warningFinding(name, `${value}: no ${absent.join(', ')}`, modprobeCommand);
   }
-  const rootOnly = CONGESTION_CONTROLS.filter((each) => !allowed.includes(each));
-  if (host.isRoot || rootOnly.length === 0) return okFinding(name, value);
+  const rootOnlyAlgorithms = CONGESTION_CONTROLS.filter((each) => !allowed.includes(each));
+  if (host.isRoot || rootOnlyAlgorithms.length === 0) return okFinding(name, value);
   const all = [...new Set([...allowed, ...CONGESTION_CONTROLS])].join(' ');
   return warningFinding(
     name,
-    `${value}: only root may set ${rootOnly.join(', ')}`,
+    `${value}: only root may set ${rootOnlyAlgorithms.join(', ')}`,
     `sysctl -w net.ipv4.tcp_allowed_congestion_control="${all}"`,
   );
 }
@@ -127,11 +127,11 @@ function installCommandIn(why: string): string | null {
 }
 
 function probeIproute(host: DoctorHost): Finding {
-  const works = (command: string): boolean =>
+  const canListLinks = (command: string): boolean =>
     [command, `/usr/sbin/${command}`].some(
       (path) => host.run({ command: path, args: ['-j', 'link', 'show'] }).succeeded,
     );
-  const absent = ['ip', 'bridge'].filter((command) => !works(command));
+  const absent = ['ip', 'bridge'].filter((command) => !canListLinks(command));
   if (absent.length === 0) return okFinding('iproute2', 'ip and bridge work');
   const value = `no working ${absent.join(' or ')}; VMs with taps can neither start nor migrate`;
   return missingFinding('iproute2', value, 'apt-get install -y iproute2');

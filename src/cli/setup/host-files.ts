@@ -8,7 +8,7 @@ import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { isWildcardAddress } from '../../actors/membership/peers.ts';
 import { configPath } from '../../agent/config-file.ts';
-import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
+import { isLibvirtInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../ports/libvirt/daemon.ts';
 import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
@@ -116,20 +116,20 @@ function allowListSection({ configFile, dataDir, allowedPaths }: HostFiles): {
   readonly libvirt?: LibvirtSettings;
 } {
   const pools = storagePools(thisHost(), [dirname(configFile), dataDir]);
-  for (const { name, paths, servers, objection } of pools) {
+  for (const { name, paths, servers, exclusionReason } of pools) {
     const pool = `the storage pool "${name}" (${[...paths, ...servers].join(', ')})`;
     reportStep(
-      objection === null
+      exclusionReason === null
         ? `domains from other hosts may use ${pool}`
-        : `left ${pool} out of the allow list: ${objection}`,
+        : `left ${pool} out of the allow list: ${exclusionReason}`,
     );
   }
   for (const each of allowedPaths) reportStep(`domains from other hosts may use ${each}`);
-  const allowed = pools.filter(({ objection }) => objection === null);
+  const allowed = pools.filter(({ exclusionReason }) => exclusionReason === null);
   const paths = directoriesToAdd([...allowed.flatMap((pool) => pool.paths), ...allowedPaths]);
   const servers = [...new Set(allowed.flatMap((pool) => pool.servers))];
   if (paths.length + servers.length > 0) return { libvirt: { allow: { paths, servers } } };
-  if (isInstalled(DEFAULT_LIBVIRT_SOCKET))
+  if (isLibvirtInstalled(DEFAULT_LIBVIRT_SOCKET))
     reportStep(
       "domains from other hosts may use only libvirt's own directories; see libvirt.allow.paths",
     );

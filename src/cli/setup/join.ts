@@ -5,7 +5,7 @@ import type { AdminClient } from '../../agent/admin-client.ts';
 import type { GroupMember } from '../../api.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
-import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
+import { isLibvirtInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { readTextOrEmpty } from '../../hypervisors/vmm/find-process.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { sendCaRequest } from '../../identity/online/exchange.ts';
@@ -89,7 +89,7 @@ async function awaitHookInstalled(config: string): Promise<void> {
     return vms.every(({ spec }) => spec.kind !== 'libvirt' || guardedUuids.includes(spec.uuid));
   };
   if (
-    !isInstalled(socket) ||
+    !isLibvirtInstalled(socket) ||
     (await awaitAgent({ config }, HOOK_INSTALL_TIMEOUT_MS, isHookCurrent))
   )
     return;

@@ -16,7 +16,7 @@ export interface StoragePool {
   /** The servers to which QEMU itself connects. */
   readonly servers: readonly string[];
   /** Why the pool does not belong in an allow list, or null. */
-  readonly objection: string | null;
+  readonly exclusionReason: string | null;
 }
 
 const NETWORK_POOL_TYPES = ['rbd', 'gluster', 'iscsi-direct'];
@@ -48,16 +48,17 @@ function checkPool(
   dwcpDirectories: readonly string[],
 ): Omit<StoragePool, 'name'> {
   const { type, servers } = pool;
-  if (type === null) return { paths: [], servers: [], objection: 'its definition cannot be read' };
-  if (NETWORK_POOL_TYPES.includes(type)) return { paths: [], servers, objection: null };
+  if (type === null)
+    return { paths: [], servers: [], exclusionReason: 'its definition cannot be read' };
+  if (NETWORK_POOL_TYPES.includes(type)) return { paths: [], servers, exclusionReason: null };
   const path = pool.path || '/';
-  const objection = isInsideDirectories(path, ['/dev'])
-    ? objectionToDevices(path, type, host)
-    : objectionToDirectory(path, host, dwcpDirectories);
-  return { paths: [path], servers: [], objection };
+  const exclusionReason = isInsideDirectories(path, ['/dev'])
+    ? whyDevicesAreExcluded(path, type, host)
+    : whyDirectoryIsExcluded(path, host, dwcpDirectories);
+  return { paths: [path], servers: [], exclusionReason };
 }
 
-function objectionToDirectory(
+function whyDirectoryIsExcluded(
   path: string,
   host: PoolHost,
   dwcpDirectories: readonly string[],
@@ -79,13 +80,14 @@ function objectionToDirectory(
 function userHomes(host: PoolHost): readonly string[] {
   return (host.readText('/etc/passwd') ?? '').split('\n').flatMap((line) => {
     const [, , uid, , , home = ''] = line.split(':');
-    const isUser = Number(uid) >= REGULAR_UID_RANGE.first && Number(uid) <= REGULAR_UID_RANGE.last;
-    return isUser && /^\/./.test(home) ? home : [];
+    const isRegularUser =
+      Number(uid) >= REGULAR_UID_RANGE.first && Number(uid) <= REGULAR_UID_RANGE.last;
+    return isRegularUser && /^\/./.test(home) ? home : [];
   });
 }
 
 /** Only a volume group and a ZFS pool have a directory of their own. */
-function objectionToDevices(path: string, type: string, host: PoolHost): string | null {
+function whyDevicesAreExcluded(path: string, type: string, host: PoolHost): string | null {
   if (!['logical', 'zfs'].includes(type) || ['/dev', '/dev/mapper', '/dev/zvol'].includes(path))
     return "that directory holds the host's own disks too";
   const mountsAndSwaps = `${host.readText('/proc/mounts')}\n${host.readText('/proc/swaps')}`;

@@ -41,7 +41,7 @@ async function writeTimelinePage(file: string, options: ViewOptions): Promise<vo
   }
   process.stderr.write(`running ${file} to record its events\n`);
   using run = await (seed === undefined ? openReplay(file) : recordSeedReplay(file, seed));
-  const [args, stem] =
+  const [args, outputFileStem] =
     seed === undefined
       ? [`replay ${file}`, file.replace(/\.json$/, '')]
       : [`run ${file} --seed ${seed}`, `dwcp-replay-${basename(file, '.js')}-${seed}`];
@@ -50,7 +50,7 @@ async function writeTimelinePage(file: string, options: ViewOptions): Promise<vo
   const timeline = await tools.inOwnTask(() =>
     tools.recordTimeline(scenario, replay, { command, eventsMax }),
   );
-  const page = options.out ?? `${stem}.html`;
+  const page = options.out ?? `${outputFileStem}.html`;
   // Render with this installation's simulator and not with `run.tools`. That may be a temporary
   // copy with an injected bug, which lacks the viewer's static files.
   writeText(page, (await loadSimTools()).timelineHtml(timeline));

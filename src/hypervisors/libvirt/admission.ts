@@ -13,12 +13,12 @@ import type { Domain } from './domain.ts';
 
 type Host = Pick<DomainHost, 'findUnmetNeeds'>;
 
-export function admitStart(host: Host, domain: XmlElement): Steps<readonly string[]> {
+export function checkNeedsAtStart(host: Host, domain: XmlElement): Steps<readonly string[]> {
   return checkHostNeeds(host, hostNeedsOfDomain(domain, null), 'start');
 }
 
 /** `live` must have passed the allow list. */
-export function admitArrival(
+export function checkNeedsAtArrival(
   host: Host,
   live: XmlElement,
   description: GuestDescription,
@@ -30,7 +30,7 @@ export function admitArrival(
   return checkHostNeeds(host, hostNeedsOfDomain(live, { copiedFiles: copied, cpu }), occasion);
 }
 
-export function* admitCutover(domain: Domain): Steps<void> {
+export function* checkNeedsAtCutover(domain: Domain): Steps<void> {
   const xml = yield* call<string>((done) =>
     domain.ask((libvirt, next) => libvirt.xml(domain.id, 0, next), done),
   );

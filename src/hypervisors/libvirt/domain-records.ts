@@ -33,7 +33,7 @@ export function openDomainRecords(files: RecordFiles, directory: string): Domain
       listRecordFiles(files, directory)
         .filter((file) => file.endsWith('.json'))
         .flatMap((file) => readAndTrackFailure(join(directory, file))),
-    takeMissedRecords: () => [...unreadablePaths].flatMap(readAndTrackFailure),
+    takeNewlyReadableRecords: () => [...unreadablePaths].flatMap(readAndTrackFailure),
     read: (name) => {
       const read = readAtPath(pathOf(name));
       if (read.type === 'present') lastKnownRecords.set(name, read.value);

@@ -39,7 +39,7 @@ export class Domain implements DomainQemu {
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   #qmpCommandsInFlight = 0;
-  #isWatched = false;
+  #isWatchingLifecycle = false;
   #changeCount = 0;
   #isFreezing = false;
   #isDetached = false;
@@ -59,7 +59,7 @@ export class Domain implements DomainQemu {
 
   /** Rises with whatever may have changed the domain's state. Null while events could be missed. */
   get changeCount(): number | null {
-    return this.#isWatched ? this.#changeCount : null;
+    return this.#isWatchingLifecycle ? this.#changeCount : null;
   }
 
   countChange(): void {
@@ -197,19 +197,19 @@ export class Domain implements DomainQemu {
       this.#connection = outcome.value;
       outcome.value.onClose(() => {
         this.#connection = null;
-        this.#isWatched = false;
+        this.#isWatchingLifecycle = false;
       });
       if (this.#isDetached) outcome.value.close();
     }
     for (const done of this.#connectionWaiters.splice(0)) done(outcome);
-    if (outcome.ok) this.#watch(outcome.value);
+    if (outcome.ok) this.#watchLifecycle(outcome.value);
   }
 
-  #watch(libvirt: LibvirtConnection): void {
+  #watchLifecycle(libvirt: LibvirtConnection): void {
     const onEvent = (): void => this.countChange();
     libvirt.watchLifecycle(this.id, onEvent, (watching) => {
       if (this.#connection !== libvirt) return;
-      this.#isWatched = watching.ok;
+      this.#isWatchingLifecycle = watching.ok;
       this.countChange();
     });
   }

@@ -42,10 +42,10 @@ import {
   hasCrashed,
   persistArrivedDomain,
   readState,
-  reclaim,
+  rollBackMigration,
   unpause,
 } from './run-state.ts';
-import { readSnapshots, restoreSnapshots, setSnapshotsAside } from './snapshots.ts';
+import { readSnapshots, restoreSnapshots, stashSnapshotMetadata } from './snapshots.ts';
 
 const DEFINITION_XML_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
 const NO_DIRECT_PATH_REASON = 'the destination offers no direct path for this domain';
@@ -68,7 +68,7 @@ export class DomainGuest implements Guest {
   /** Begin's XML at the last `describe`, and the live XML, which also has the backing chains. */
   #lastDescribed: { readonly xml: string; readonly liveXml: string } | null = null;
 
-  constructor(domain: Domain, arrivesDirectly = false) {
+  constructor(domain: Domain, arrivesOnDirectPath = false) {
     const { name, memoryBytes } = domain.reference;
     this.#domain = domain;
     this.reference = domain.reference;
@@ -78,7 +78,7 @@ export class DomainGuest implements Guest {
     const { clock } = host;
     const { storage } = domain.process;
     this.handover = new QemuHandover({ vm: name, monitor: domain, storage, clock });
-    this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain }, arrivesDirectly);
+    this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain }, arrivesOnDirectPath);
     const { description } = this;
     this.#disks = new DomainDisks({ host: host.disks, clock, monitor: domain, pid, description });
   }
@@ -122,7 +122,7 @@ export class DomainGuest implements Guest {
   }
 
   images(done: Completion<readonly OpenImage[]>): void {
-    this.#domain.run(this.#images(), done);
+    this.#domain.run(this.#readWritableImages(), done);
   }
 
   /** Always null: dwcp cannot see the workload inside a VM. */
@@ -147,11 +147,11 @@ export class DomainGuest implements Guest {
   }
 
   unfence(done: Completion<void>): void {
-    this.#runSerialized(this.#takeOver(false), done);
+    this.#runSerialized(this.#finishOrUndoMigration(false), done);
   }
 
   arrivePaused(done: Completion<Guest>): void {
-    this.#runSerialized(this.#takeOver(true), (takeOverOutcome) =>
+    this.#runSerialized(this.#finishOrUndoMigration(true), (takeOverOutcome) =>
       done(takeOverOutcome.ok ? succeeded(this) : takeOverOutcome),
     );
   }
@@ -162,7 +162,10 @@ export class DomainGuest implements Guest {
 
   powerOff(done: Completion<void>): void {
     const { id } = this.#domain;
-    this.#domain.ask((libvirt, pressed) => libvirt.shutdown(id, pressed), done);
+    this.#domain.ask(
+      (libvirt, onShutdownRequested) => libvirt.shutdown(id, onShutdownRequested),
+      done,
+    );
   }
 
   unpause(done: Completion<void>): void {
@@ -170,15 +173,15 @@ export class DomainGuest implements Guest {
   }
 
   kill(done: Completion<void>): void {
-    this.#remove(false, done);
+    this.#removeDomain(false, done);
   }
 
   destroySource(done: Completion<void>): void {
-    this.#remove(true, done);
+    this.#removeDomain(true, done);
   }
 
   /** Does not wait for its turn: a reclaim may be waiting for libvirtd, and ends with QEMU. */
-  #remove(isSource: boolean, done: Completion<void>): void {
+  #removeDomain(isSource: boolean, done: Completion<void>): void {
     this.#isKilled = true;
     this.#domain.run(removeDomain(this.#domain, isSource), (removed) => {
       this.#domain.exitError();
@@ -191,13 +194,13 @@ export class DomainGuest implements Guest {
   }
 
   release(done: Completion<void>): void {
-    this.#runSerialized(this.#release(), done);
+    this.#runSerialized(this.#stopManaging(), done);
   }
 
   *#state(): Steps<GuestState> {
     const domain = this.#domain;
-    const exit = domain.exitError();
-    if (exit !== null) throw exit;
+    const exitError = domain.exitError();
+    if (exitError !== null) throw exitError;
     if (domain.isFrozen()) {
       domain.job?.replaceDeadKeeper(domain.host, domain.id);
       return 'fenced';
@@ -209,7 +212,8 @@ export class DomainGuest implements Guest {
       ? (outgoing ?? incoming) !== undefined
       : incoming?.hasArrived === true;
     const isIdle = this.#isIdle;
-    if (isIdle && hasLeftoverMigration) this.#runSerialized(this.#takeOver(false), () => {});
+    if (isIdle && hasLeftoverMigration)
+      this.#runSerialized(this.#finishOrUndoMigration(false), () => {});
     else if (isIdle && isRunning && this.memory === null)
       this.#runSerialized(this.#findDataPath(), () => {});
     if (isIdle) this.#restoreSnapshotsSoon();
@@ -217,14 +221,14 @@ export class DomainGuest implements Guest {
   }
 
   *#findDataPath(): Steps<void> {
-    yield* this.#memory.describe(parseXml(yield* this.#xml(0)), {});
+    yield* this.#memory.describe(parseXml(yield* this.#readXml(0)), {});
   }
 
-  *#images(): Steps<readonly OpenImage[]> {
-    const xml = yield* this.#xml(0);
+  *#readWritableImages(): Steps<readonly OpenImage[]> {
+    const xml = yield* this.#readXml(0);
     // libvirtd answers for a domain that is off too.
-    const exit = this.#domain.exitError();
-    if (exit !== null) throw exit;
+    const exitError = this.#domain.exitError();
+    if (exitError !== null) throw exitError;
     const declared = this.#domain.record.sharedDisks ?? [];
     const source = `${JSON.stringify(declared)}${xml}`;
     if (this.#cachedImages?.source !== source)
@@ -232,13 +236,13 @@ export class DomainGuest implements Guest {
     return this.#cachedImages.images;
   }
 
-  #xml(flags: number): Steps<string> {
+  #readXml(flags: number): Steps<string> {
     const domain = this.#domain;
     return call((done) => domain.ask((libvirt, next) => libvirt.xml(domain.id, flags, next), done));
   }
 
   /** Completes or undoes the migration that the record describes. This host must own the VM. */
-  *#takeOver(staysPaused: boolean): Steps<void> {
+  *#finishOrUndoMigration(staysPaused: boolean): Steps<void> {
     const domain = this.#domain;
     const { incoming, outgoing } = domain.record;
     this.#isMigrating = false;
@@ -247,8 +251,8 @@ export class DomainGuest implements Guest {
     else if (incoming !== undefined) yield* completeArrival(domain, incoming, staysPaused);
     else if (outgoing !== undefined) yield* this.#reclaim(outgoing);
     else domain.thaw();
-    const exit = domain.exitError();
-    if (exit !== null && incoming === undefined) throw exit;
+    const exitError = domain.exitError();
+    if (exitError !== null && incoming === undefined) throw exitError;
     // The VM has arrived or resumed whatever becomes of these.
     this.#restoreSnapshotsSoon();
     if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.recordImagesHere());
@@ -257,7 +261,7 @@ export class DomainGuest implements Guest {
 
   *#reclaim(record: OutgoingDomainRecord): Steps<void> {
     try {
-      yield* reclaim(this.#domain, record);
+      yield* rollBackMigration(this.#domain, record);
     } finally {
       if (!this.#isKilled && !this.#domain.process.isAlive())
         this.#domain.run(restoreSnapshots(this.#domain), () => this.#domain.detach());
@@ -281,7 +285,7 @@ export class DomainGuest implements Guest {
     const flags = SOURCE_MIGRATE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
     const blockingSnapshots = snapshots.filter(({ kind }) => kind === 'snapshot');
     try {
-      yield* setSnapshotsAside(domain, blockingSnapshots);
+      yield* stashSnapshotMetadata(domain, blockingSnapshots);
       return yield* call<BeginMigrationResult>((done) =>
         domain.ask((libvirt, next) => libvirt.beginMigration(domain.id, flags, next), done),
       );
@@ -298,10 +302,10 @@ export class DomainGuest implements Guest {
     // Without the hook, libvirt could take the shared images away from the destination.
     if (domain.host.hook.problem) throw domain.host.hook.problem;
     const snapshots = yield* readSnapshots(domain);
-    const liveXml = yield* this.#xml(0);
+    const liveXml = yield* this.#readXml(0);
     const { xml, cookie } = yield* this.#beginWithoutJob(snapshots);
     this.#lastDescribed = { xml, liveXml };
-    const definition = yield* this.#xml(DEFINITION_XML_FLAGS);
+    const definition = yield* this.#readXml(DEFINITION_XML_FLAGS);
     const declaredShared = domain.record.sharedDisks ?? [];
     const domainLaunch = {
       uuid: id.uuid,
@@ -326,7 +330,7 @@ export class DomainGuest implements Guest {
   *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {
     const domain = this.#domain;
     // The log has just accepted this migration, which proves that this host owns the VM.
-    yield* this.#takeOver(false);
+    yield* this.#finishOrUndoMigration(false);
     if (domain.record.incoming !== undefined) throw this.#migrationNotEndedError();
     domain.updateRecord({ sharedImages: sharedImagesOf(options) });
     this.#isMigrating = true;
@@ -338,23 +342,23 @@ export class DomainGuest implements Guest {
       reclaim: (done) => this.unfence(done),
       destroySource: (done) => this.destroySource(done),
     };
-    const openDevices: OpenDeviceMigration = (openCarrier, done) =>
+    const openDeviceMigration: OpenDeviceMigration = (openCarrier, done) =>
       domain.run(DomainOutgoing.open(vm, options, openCarrier), done);
     const memory: Steps<OutgoingMigration> = acceptsDirectPath(options.endpoint)
-      ? this.#memory.openDirect(options, openDevices)
+      ? this.#memory.openDirect(options, openDeviceMigration)
       : DomainOutgoing.open(vm, options);
     try {
       return yield* call<OutgoingMigration>((done) =>
         this.#disks.openOutgoing(options, (opened) => domain.run(memory, opened), done),
       );
     } catch (error) {
-      yield* tryCall((done) => domain.run(this.#takeOver(false), done));
+      yield* tryCall((done) => domain.run(this.#finishOrUndoMigration(false), done));
       throw error;
     }
   }
 
-  *#release(): Steps<void> {
-    yield* this.#takeOver(false);
+  *#stopManaging(): Steps<void> {
+    yield* this.#finishOrUndoMigration(false);
     yield* restoreSnapshots(this.#domain);
     this.#domain.host.notes.remove(this.reference.name);
     this.#domain.detach();

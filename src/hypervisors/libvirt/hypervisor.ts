@@ -18,7 +18,7 @@ import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
-import { admitArrival } from './admission.ts';
+import { checkNeedsAtArrival } from './admission.ts';
 import { IncomingRamAllocator, restrictRestoredRam } from './direct/incoming.ts';
 import { type ArrivingDisksDependencies, checkDisks, receiveDisks } from './disks/destination.ts';
 import { Domain, domainReferenceOf } from './domain.ts';
@@ -136,11 +136,11 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
-    const { live, definition } = this.#admit(options.description);
+    const { live, definition } = this.#admitIncomingXml(options.description);
     const snapshots = yield* validateSnapshots(this.#host, options.description);
-    yield* admitArrival(this.#host, live, options.description, 'migration');
-    return yield* receiveDisks(this.#disksOf(live), options, (place) =>
-      this.#ramAllocator.reserving(
+    yield* checkNeedsAtArrival(this.#host, live, options.description, 'migration');
+    return yield* receiveDisks(this.#diskDependenciesFor(live), options, (place) =>
+      this.#ramAllocator.withReservedRam(
         { liveDomain: place(live), definition },
         options.description,
         (ram) =>
@@ -150,12 +150,12 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   *#check(description: GuestDescription): Steps<MigrationWarnings | null> {
-    const { live, definition } = this.#admit(description);
+    const { live, definition } = this.#admitIncomingXml(description);
     yield* validateSnapshots(this.#host, description);
     const ram = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
     const warnings = withMetadataConfirmed(ram.remarks, description);
-    const admissionWarnings = yield* admitArrival(this.#host, live, description, 'check');
-    const diskSpace = yield* checkDisks(this.#disksOf(live), description);
+    const admissionWarnings = yield* checkNeedsAtArrival(this.#host, live, description, 'check');
+    const diskSpace = yield* checkDisks(this.#diskDependenciesFor(live), description);
     return {
       ...warnings,
       warnings: [...warnings.warnings, ...admissionWarnings],
@@ -163,7 +163,7 @@ export class LibvirtHypervisor implements Hypervisor {
     };
   }
 
-  #disksOf(domain: XmlElement): ArrivingDisksDependencies {
+  #diskDependenciesFor(domain: XmlElement): ArrivingDisksDependencies {
     const host = this.#host;
     return {
       host: host.disks,
@@ -173,7 +173,7 @@ export class LibvirtHypervisor implements Hypervisor {
     };
   }
 
-  #admit({ name, launch }: GuestDescription): AdmittedDomain {
+  #admitIncomingXml({ name, launch }: GuestDescription): AdmittedDomain {
     const { uuid, xml, definition } = readDomainLaunch(launch);
     if (this.#host.hook.problem) throw this.#host.hook.problem;
     refuseIfDomainActive(this.#host, name);

@@ -40,8 +40,8 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
 import { DevicePipe } from '../vmm/direct/device-pipe.ts';
-import { offerDisks } from '../vmm/disks/references.ts';
-import { admitCutover } from './admission.ts';
+import { offerDisksForDeduplication } from '../vmm/disks/references.ts';
+import { checkNeedsAtCutover } from './admission.ts';
 import { type ChosenRam, tryReceiveRamDirectly } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
@@ -213,9 +213,9 @@ export class DomainIncoming implements IncomingGuest {
       : streams.openFeeder(feederOptions, domain.pid);
     const takesPages = this.#feeder.acceptsSeparatePages === true;
     const offer = memory
-      ? ({ path: 'direct', isEmpty: memory.wasEmpty, holdsPages: false } as const)
+      ? ({ path: 'direct', isEmpty: memory.wasRamUntouched, holdsPages: false } as const)
       : ({ path: 'stream', takesPages, reason: warnings.streamReason ?? null } as const);
-    this.#storageOffer = offerDisks(options, files);
+    this.#storageOffer = offerDisksForDeduplication(options, files);
     this.#storageOffer.allow(files);
     this.endpoint = {
       ...encodeQemuEndpoint({ memory: offer, keptDisks: this.#storageOffer.secrets }),
@@ -226,13 +226,16 @@ export class DomainIncoming implements IncomingGuest {
   }
 
   recheck(done: Completion<void>): void {
-    this.#domain.run(admitCutover(this.#domain), done);
+    this.#domain.run(checkNeedsAtCutover(this.#domain), done);
   }
 
   /** The source says "copied" only after Perform has returned, so there is nothing to wait for. */
   loaded(done: Completion<void>): void {
     const error = this.#failure ?? this.#domain.exitError();
-    this.#answer(done, error === null ? attempt(() => this.#memory?.revoke()) : failed(error));
+    this.#answer(
+      done,
+      error === null ? attempt(() => this.#memory?.revokeWriteAccess()) : failed(error),
+    );
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
@@ -246,7 +249,7 @@ export class DomainIncoming implements IncomingGuest {
       );
     const { host, pid, record } = this.#domain;
     if (!this.#isClosed && record.incoming?.isFinishing === false) {
-      this.#ramDigests ??= host.streams.openArrivedDigests(pid, this.#options);
+      this.#ramDigests ??= host.streams.openDestinationDigests(pid, this.#options);
       return this.#ramDigests.read(firstPage, pageCount, done);
     }
     const what =
@@ -303,9 +306,9 @@ export class DomainIncoming implements IncomingGuest {
   #watchQemu(): void {
     const { clock } = this.#domain.host;
     this.#exitPollTimer = clock.setTimer(clock.nowUs() + QEMU_EXIT_POLL_INTERVAL_US, () => {
-      const exit = this.#domain.exitError();
-      if (exit === null) this.#watchQemu();
-      else this.#fail(exit);
+      const exitError = this.#domain.exitError();
+      if (exitError === null) this.#watchQemu();
+      else this.#fail(exitError);
     });
   }
 

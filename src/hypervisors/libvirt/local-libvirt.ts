@@ -21,11 +21,11 @@ import type { DomainHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
-import { writtenFiles } from '../../protocols/libvirt/definition.ts';
+import { writableFilesOfSpec } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
-import { admitStart } from './admission.ts';
+import { checkNeedsAtStart } from './admission.ts';
 
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
@@ -36,7 +36,7 @@ export interface OverlaySearch {
 }
 
 export interface LocalLibvirtDependencies
-  extends Pick<LocalLibvirt, 'declareShared' | 'activeDomains' | 'reviewOrphans'> {
+  extends Pick<LocalLibvirt, 'declareShared' | 'activeDomains' | 'retryOrphanCleanup'> {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
@@ -48,7 +48,7 @@ export interface LocalLibvirtDependencies
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;
   /** Whether the domain had a QEMU when libvirt's daemon stopped. */
-  readonly wasActive: (name: string) => boolean;
+  readonly wasActiveAtDaemonStop: (name: string) => boolean;
   /** Absent if the host has no real files. */
   readonly overlays?: OverlaySearch;
   readonly attach: (name: string, sharedDisks: readonly string[], done: Completion<Guest>) => void;
@@ -67,7 +67,7 @@ export class HostLibvirt implements LocalLibvirt {
   readonly hook: DomainHook;
   readonly isPresent: () => boolean;
   readonly declareShared: LocalLibvirt['declareShared'];
-  readonly reviewOrphans: () => void;
+  readonly retryOrphanCleanup: () => void;
   readonly #dependencies: LocalLibvirtDependencies;
 
   constructor(dependencies: LocalLibvirtDependencies) {
@@ -75,10 +75,10 @@ export class HostLibvirt implements LocalLibvirt {
     this.hook = dependencies.hook;
     this.declareShared = dependencies.declareShared;
     this.isPresent = dependencies.isPresent;
-    this.reviewOrphans = dependencies.reviewOrphans;
+    this.retryOrphanCleanup = dependencies.retryOrphanCleanup;
   }
 
-  mayRun(name: string): boolean {
+  mayBeRunning(name: string): boolean {
     const found = attempt(() => this.#dependencies.findQemu(name));
     return !found.ok || found.value !== null;
   }
@@ -92,9 +92,11 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {
-    const { isSaved, wasActive, clock, overlays, notes } = this.#dependencies;
+    const { isSaved, wasActiveAtDaemonStop, clock, overlays, notes } = this.#dependencies;
     // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
-    const mayExist = attempt(() => this.isPresent() || wasActive(name) || isSaved(name));
+    const mayExist = attempt(
+      () => this.isPresent() || wasActiveAtDaemonStop(name) || isSaved(name),
+    );
     if (!(mayExist.ok && mayExist.value))
       return void clock.setTimer(clock.nowUs(), () =>
         done(mayExist.ok ? succeeded(null) : mayExist),
@@ -102,7 +104,7 @@ export class HostLibvirt implements LocalLibvirt {
     const found = overlays?.lastFoundOverlays(name);
     const read: typeof done = (outcome) => {
       const domain = outcome.ok ? outcome.value : null;
-      attempt(() => overlays?.search(name, domain?.isActive ? writtenFiles(domain) : []));
+      attempt(() => overlays?.search(name, domain?.isActive ? writableFilesOfSpec(domain) : []));
       if (!domain?.isActive) return done(outcome);
       const record = notes.read(name);
       const recordedSharedDisks = record === null ? undefined : (record.sharedDisks ?? []);
@@ -159,7 +161,7 @@ export class HostLibvirt implements LocalLibvirt {
         localDomain !== null && isHome
           ? yield* call<string>((next) => libvirt.xml(localDomain, DEFINITION_XML_FLAGS, next))
           : spec.xml;
-      return yield* admitStart(dependencies, parseXml(xml));
+      return yield* checkNeedsAtStart(dependencies, parseXml(xml));
     });
   }
 
@@ -186,13 +188,15 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   *#start(name: string, spec: DomainSpec, isHome: boolean): Steps<Guest> {
-    const started = yield* this.#connected((libvirt) => this.#create(libvirt, name, spec, isHome));
+    const started = yield* this.#withConnection((libvirt) =>
+      this.#defineAndStart(libvirt, name, spec, isHome),
+    );
     // Whatever libvirt answered, only the domain's state tells whether it runs.
     return yield* this.#attach(name, spec.sharedDisks, started ?? domainShutOffError(name));
   }
 
   /** Throws if the domain was certainly not started. Returns libvirt's complaint about the start. */
-  *#create(
+  *#defineAndStart(
     libvirt: LibvirtConnection,
     name: string,
     spec: DomainSpec,
@@ -240,10 +244,10 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   #run<T>(done: Completion<T>, work: (libvirt: LibvirtConnection) => Steps<T>): void {
-    runSteps(this.#dependencies.clock, this.#connected(work), done);
+    runSteps(this.#dependencies.clock, this.#withConnection(work), done);
   }
 
-  *#connected<T>(work: (libvirt: LibvirtConnection) => Steps<T>): Steps<T> {
+  *#withConnection<T>(work: (libvirt: LibvirtConnection) => Steps<T>): Steps<T> {
     const libvirt = yield* call<LibvirtConnection>((next) =>
       this.#dependencies.daemon.connect(next),
     );

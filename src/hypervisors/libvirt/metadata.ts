@@ -29,8 +29,10 @@ export function* describeMetadata(
       );
   }
   const kinds = new Set(snapshots.map(({ kind }) => kind));
-  if (kinds.has('snapshot')) warnings.expect('snapshots', 'its snapshots', 'refuse');
-  if (kinds.has('checkpoint')) warnings.expect('checkpoints', 'its checkpoints', 'warn');
+  if (kinds.has('snapshot'))
+    warnings.expectDestinationSupport('snapshots', 'its snapshots', 'refuse');
+  if (kinds.has('checkpoint'))
+    warnings.expectDestinationSupport('checkpoints', 'its checkpoints', 'warn');
   const portData = yield* portDataOf(host, id.uuid, warnings);
   return { snapshots: packSnapshots(snapshots), portData, ...warnings.launchFields };
 }
@@ -44,7 +46,7 @@ function* portDataOf(
   const read = yield* tryCall<SwitchPortData>((done) => switchPorts.read(uuid, done));
   if (!read.ok) warnings.warn(`any Open vSwitch port data stays behind: ${read.error.message}`);
   if (!read.ok || Object.keys(read.value).length === 0) return undefined;
-  warnings.expect('portData', 'its Open vSwitch port data', 'warn');
+  warnings.expectDestinationSupport('portData', 'its Open vSwitch port data', 'warn');
   return read.value;
 }
 
@@ -68,7 +70,7 @@ export function withMetadataConfirmed(
   { launch }: GuestDescription,
 ): MigrationWarnings {
   const collector = new WarningCollector();
-  collector.honour(launch, METADATA_KEYS);
+  collector.confirmKnownExpectations(launch, METADATA_KEYS);
   return {
     ...warnings,
     honoured: [...warnings.honoured, ...(collector.replyFields?.honoured ?? [])],

@@ -28,7 +28,7 @@ export class DomainOrphans {
   /** Catches up on the domains whose notes were unreadable at the start, until that succeeds. */
   review(): void {
     const { notes, clock } = this.#host;
-    for (const record of [...this.#failedCleanUps.splice(0), ...notes.takeMissedRecords()]) {
+    for (const record of [...this.#failedCleanUps.splice(0), ...notes.takeNewlyReadableRecords()]) {
       runSteps(clock, this.#removeIfUnchanged(record), (removed) => {
         if (!removed.ok) this.#failedCleanUps.push(record);
       });

@@ -32,7 +32,7 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { passThroughCarrier } from '../vmm/carrier.ts';
-import { useOfferedDisks } from '../vmm/disks/references.ts';
+import { deduplicateWithOfferedDisks } from '../vmm/disks/references.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { PendingRequests } from '../vmm/pending-requests.ts';
@@ -40,7 +40,7 @@ import { uncopiedFiles } from './disks/uncopied-files.ts';
 import type { Domain } from './domain.ts';
 import { Job } from './job.ts';
 import { SOURCE_MIGRATE_FLAGS } from './removal.ts';
-import { matchesDescribedSnapshots, readSnapshots, setSnapshotsAside } from './snapshots.ts';
+import { matchesDescribedSnapshots, readSnapshots, stashSnapshotMetadata } from './snapshots.ts';
 
 export const QEMU_DEFAULT_DOWNTIME_MS = 300;
 /** How much downtime SPICE viewers may add. A slower one has to connect again. */
@@ -62,7 +62,7 @@ interface MigrationResources {
   readonly cookie: Uint8Array;
   readonly socket: StreamSocket;
   readonly digests: MemoryDigests | null;
-  readonly sendsPages: boolean;
+  readonly sendsSeparatePages: boolean;
   readonly uncopiedDiskFiles: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => Carrier;
 }
@@ -100,10 +100,11 @@ export class DomainOutgoing implements OutgoingMigration {
       ? null
       : yield* call<MemoryDigests>((done) => streams.openDigests(domain, options.digestKey, done));
     const offer = decodeQemuEndpoint(options.endpoint).memory;
-    const sendsPages =
+    const sendsSeparatePages =
       openCustomCarrier === undefined && offer.path === 'stream' && offer.takesPages;
     const openCarrier = (carrierOptions: CarrierOptions): Carrier => {
-      if (sendsPages) return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
+      if (sendsSeparatePages)
+        return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
       return (
         openCustomCarrier?.(carrierOptions) ??
         passThroughCarrier(carrierOptions, later.bind(domain.host))
@@ -116,7 +117,7 @@ export class DomainOutgoing implements OutgoingMigration {
         cookie,
         socket,
         digests,
-        sendsPages,
+        sendsSeparatePages,
         uncopiedDiskFiles: files,
         openCarrier,
       });
@@ -133,7 +134,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const offer = decodeQemuEndpoint(options.endpoint).memory;
     const destinationReason = offer.path === 'stream' ? offer.reason : null;
     this.memory = { dataPath: 'stream', reason: destinationReason ?? vm.streamReason };
-    this.comparesBefore = !resources.sendsPages;
+    this.comparesBefore = !resources.sendsSeparatePages;
     this.uncompared = resources.digests?.coverageWarning ?? null;
     this.#vm = vm;
     this.#options = options;
@@ -154,7 +155,7 @@ export class DomainOutgoing implements OutgoingMigration {
       ramBlocks: resources.digests?.blocks,
       onFailure,
     });
-    this.#stopUsingOfferedDisks = useOfferedDisks(
+    this.#stopUsingOfferedDisks = deduplicateWithOfferedDisks(
       options,
       resources.uncopiedDiskFiles,
       domain.memoryBytes,
@@ -268,10 +269,10 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'perform': {
         const parameters = { migrate_uri: socket.uri };
         const phase = { parameters, cookie, flags: SOURCE_MIGRATE_FLAGS };
-        return job.connection.performMigration(domain.id, phase, (performed) => {
-          if (performed.ok && redirectsSpiceViewers(cookie))
+        return job.connection.performMigration(domain.id, phase, (performOutcome) => {
+          if (performOutcome.ok && redirectsSpiceViewers(cookie))
             domain.run(awaitSpiceHandover(domain), answer(effect.tag));
-          else answer(effect.tag)(performed);
+          else answer(effect.tag)(performOutcome);
         });
       }
       case 'performed':
@@ -302,7 +303,7 @@ function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<J
     throw domainChangedError(id.name, 'its snapshots or checkpoints differ');
   const job = yield* Job.open(host, id, { outgoing });
   domain.job = job;
-  yield* setSnapshotsAside(domain, snapshots);
+  yield* stashSnapshotMetadata(domain, snapshots);
   const { xml } = yield* call<BeginMigrationResult>((done) =>
     job.connection.beginMigration(id, SOURCE_MIGRATE_FLAGS, done),
   );

@@ -18,9 +18,9 @@ export const SOURCE_MIGRATE_FLAGS: number =
 /** How long libvirtd gets before SIGKILL. One that has restarted waits for a frozen QEMU for ever. */
 const FROZEN_SIGKILL_GRACE_MS = 1_000;
 const SIGKILL_GRACE_MS = 15_000;
-const END_POLL_INTERVAL_MS = 2;
+const QEMU_EXIT_POLL_INTERVAL_MS = 2;
 /** How long a stopped libvirtd is awaited. After that, the periodic look undefines the domain. */
-const UNDEFINE_TRIES = 300;
+const UNDEFINE_ATTEMPTS_MAX = 300;
 const UNDEFINE_RETRY_MS = 100;
 
 type LibvirtRequest = (libvirt: LibvirtConnection, done: Completion<void>) => void;
@@ -37,7 +37,7 @@ export function* removeDomain(domain: Domain, isKnownSource = false): Steps<void
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
   // The other host has the snapshots then.
   const hasSnapshotsElsewhere = isArriving || domain.isFrozen();
-  if (domain.process.isAlive()) yield* endQemu(domain, isArriving);
+  if (domain.process.isAlive()) yield* killQemu(domain, isArriving);
   // The name may belong to a newer QEMU by now.
   if (host.findQemu(id.name) === null) {
     if (hasSnapshotsElsewhere) host.snapshots.remove(id.uuid);
@@ -47,7 +47,7 @@ export function* removeDomain(domain: Domain, isKnownSource = false): Steps<void
   domain.detach();
 }
 
-function* endQemu(domain: Domain, isArriving: boolean): Steps<void> {
+function* killQemu(domain: Domain, isArriving: boolean): Steps<void> {
   const { id, job, process, host } = domain;
   const isFrozen = process.isFrozen();
   const request: LibvirtRequest = (libvirt, done) => {
@@ -61,15 +61,16 @@ function* endQemu(domain: Domain, isArriving: boolean): Steps<void> {
   };
   if (job !== null && job.connectionLossError === null) request(job.connection, markAnswered);
   else domain.ask(request, markAnswered);
-  const waitWhile = function* (shouldWait: () => boolean, limitMs: number): Steps<void> {
+  const awaitAnswerWhile = function* (shouldWait: () => boolean, limitMs: number): Steps<void> {
     const endUs = host.clock.nowUs() + limitMs * 1000;
     while (!isAnswered && shouldWait() && host.clock.nowUs() < endUs)
-      yield* sleep(host.clock, END_POLL_INTERVAL_MS);
+      yield* sleep(host.clock, QEMU_EXIT_POLL_INTERVAL_MS);
   };
-  if (isFrozen) yield* waitWhile(() => !process.hasPendingSigterm(), FROZEN_SIGKILL_GRACE_MS);
-  else yield* waitWhile(() => true, SIGKILL_GRACE_MS);
+  if (isFrozen)
+    yield* awaitAnswerWhile(() => !process.hasPendingSigterm(), FROZEN_SIGKILL_GRACE_MS);
+  else yield* awaitAnswerWhile(() => true, SIGKILL_GRACE_MS);
   yield* call<void>((done) => process.kill(done));
-  yield* waitWhile(() => true, SIGKILL_GRACE_MS);
+  yield* awaitAnswerWhile(() => true, SIGKILL_GRACE_MS);
 }
 
 /** Returns whether libvirtd no longer knows the domain. */
@@ -83,7 +84,7 @@ function* undefine(domain: Domain): Steps<boolean> {
       if (stateOutcome.ok && stateOutcome.value.state === 'off') libvirt.undefine(id, done);
       else done(stateOutcome.ok ? { ok: true, value: undefined } : stateOutcome);
     });
-  for (let tries = 0; tries < UNDEFINE_TRIES && !domain.isDetached; tries++) {
+  for (let tries = 0; tries < UNDEFINE_ATTEMPTS_MAX && !domain.isDetached; tries++) {
     if (host.findQemu(id.name) !== null || domain.record.incoming?.isFinishing === false) break;
     yield* tryCall<void>((done) => domain.ask(undefineIfOff, done));
     const lookupOutcome = yield* tryCall((done) => domain.ask(lookUpDomain, done));

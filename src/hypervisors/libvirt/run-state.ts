@@ -24,7 +24,7 @@ type Operation = (done: Completion<unknown>) => void;
 const EXIT_POLL_MS = 100;
 const EXIT_POLLS_MAX = 100;
 
-export function reclaim(domain: Domain, record: OutgoingDomainRecord): Steps<void> {
+export function rollBackMigration(domain: Domain, record: OutgoingDomainRecord): Steps<void> {
   const { id, host } = domain;
   return runOperationMachine(domain, new MigrationRollback(record.wasRunning), {
     ...queryOperations(domain),
@@ -32,7 +32,7 @@ export function reclaim(domain: Domain, record: OutgoingDomainRecord): Steps<voi
     abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
     endJob: (done) => domain.run(endJob(host, id.name, domain.job), done),
     resume: (done) => domain.ask<void>((libvirt, next) => libvirt.resume(id, next), done),
-    restoreSettings: (done) => domain.run(restoreSettings(domain, record), done),
+    restoreSettings: (done) => domain.run(restoreMigrationSettings(domain, record), done),
     forget: synchronousOperation(domain, () => {
       domain.job = null;
       domain.updateRecord({ outgoing: undefined, keeper: undefined });
@@ -41,7 +41,7 @@ export function reclaim(domain: Domain, record: OutgoingDomainRecord): Steps<voi
 }
 
 /** With `x-ignore-shared` left on, `virsh managedsave` would save the VM without its memory. */
-function restoreSettings(
+function restoreMigrationSettings(
   domain: Domain,
   { downtimeLimitMs }: OutgoingDomainRecord,
 ): Steps<unknown> {

@@ -31,7 +31,10 @@ export function* readSnapshots(domain: Domain): Steps<readonly Snapshot[]> {
   return yield* listSnapshots(domain);
 }
 
-export function* setSnapshotsAside(domain: Domain, snapshots: readonly Snapshot[]): Steps<void> {
+export function* stashSnapshotMetadata(
+  domain: Domain,
+  snapshots: readonly Snapshot[],
+): Steps<void> {
   const { host, id } = domain;
   if (snapshots.length === 0) return;
   yield* call<void>((done) => host.snapshots.write(id.uuid, snapshots, done));

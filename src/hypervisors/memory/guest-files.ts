@@ -86,8 +86,8 @@ export function listUnrecordedGuests(dataDir: string): readonly FoundGuest[] {
     const socketPath = args[args.lastIndexOf('--socket') + 1] ?? '';
     // The process may belong to another agent, for which the same path names a different directory.
     // So also check that the socket exists in ours.
-    const isOurs = dirname(socketPath) === directory && existsSync(socketPath);
-    if (!isOurs || readGuestFile(socketPath) !== null) return [];
+    const isInOwnDirectory = dirname(socketPath) === directory && existsSync(socketPath);
+    if (!isInOwnDirectory || readGuestFile(socketPath) !== null) return [];
     const processIdentity = identifyProcess(pid);
     return processIdentity === null
       ? []

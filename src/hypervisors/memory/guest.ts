@@ -42,7 +42,7 @@ export class MemoryGuest implements Guest {
       machine: { architecture: process.architecture },
       launch: {},
     };
-    process.onGone(() => this.#handleExit());
+    process.onProcessExit(() => this.#handleExit());
   }
 
   onExit(listener: (error: DwcpError | null) => void): void {

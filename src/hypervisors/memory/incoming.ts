@@ -19,7 +19,7 @@ import {
 } from '../../ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
-import { expandDigests, perPageRun } from '../../protocols/migration/digest-runs.ts';
+import { expandDigests, perPageDigestRun } from '../../protocols/migration/digest-runs.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import type { MemoryGuest } from './guest.ts';
@@ -143,7 +143,7 @@ export class MemoryIncoming implements IncomingGuest {
       const digests = expandDigests(receivedDigests);
       for (const [first, earlierDigests] of this.#earlierDigests)
         fillDigestGaps(digests, firstPage, earlierDigests, first);
-      return succeeded([perPageRun(digests)]);
+      return succeeded([perPageDigestRun(digests)]);
     } catch (cause) {
       return failed(
         new DwcpError(

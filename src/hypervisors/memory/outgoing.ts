@@ -26,7 +26,7 @@ export class MemoryOutgoing implements OutgoingMigration {
     this.#process = process;
     this.#onWritten = options.onWritten;
     const region = process.map();
-    const tracker = process.track(region);
+    const tracker = process.trackWrites(region);
     const guestName = guest.reference.name;
     this.#rounds = new PageRounds({ guestName, host: process.host, region, tracker }, options);
   }
@@ -58,17 +58,17 @@ export class MemoryOutgoing implements OutgoingMigration {
 
   stopAndCopy(done: Completion<RoundReport>): void {
     const rounds = this.#rounds;
-    this.#process.command('pause', (paused) => {
-      if (!paused.ok) return done(paused);
+    this.#process.command('pause', (pauseOutcome) => {
+      if (!pauseOutcome.ok) return done(pauseOutcome);
       // After an abort the guest is running again. Do not freeze it, because nothing would thaw it.
       if (rounds.isClosed) return done(failed(rounds.aborted()));
-      this.#process.freeze((frozen) => {
-        if (!frozen.ok) return done(frozen);
+      this.#process.freeze((freezeOutcome) => {
+        if (!freezeOutcome.ok) return done(freezeOutcome);
         if (rounds.isClosed) return done(failed(rounds.aborted()));
         // Report at once that the guest has written its state. Unlike QEMU, a memory guest has no
         // state to write, because the agent reads its memory directly.
         this.#onWritten();
-        rounds.lastRound(done);
+        rounds.sendLastRound(done);
       });
     });
   }

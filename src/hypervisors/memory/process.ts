@@ -1,5 +1,5 @@
 /** The real implementation of `MemoryProcess`, using a control socket, signals and `/proc`. */
-import { createTracker } from '../../native.ts';
+import { createDirtyTracker } from '../../native.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
@@ -60,8 +60,9 @@ function nativeProcess(
     thaw: () => processControl.thaw(reference),
     kill: (done) => processControl.kill(reference, done),
     map: () => mapGuestMemory(process),
-    track: (region) => createTracker({ backend: 'auto', pid, address: BigInt(address), region }),
-    onGone: (listener) => control.onClose(listener),
+    trackWrites: (region) =>
+      createDirtyTracker({ backend: 'auto', pid, address: BigInt(address), region }),
+    onProcessExit: (listener) => control.onClose(listener),
     disconnect: () => control.close(),
   };
 }

@@ -1,32 +1,35 @@
 /** Reads and rewrites character devices, both as `-chardev` and in short forms such as `-serial file:PATH`. */
-import { type CommandOption, Settings } from '../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 
 const SHORT_FORM_OPTIONS: ReadonlySet<string> = new Set(['serial', 'parallel', 'debugcon']);
 /** The prefix of a short form that shares its device with a monitor. */
 const MONITOR_PREFIX_PATTERN = /^mon:/;
 
 /** The settings of the option's character device. Null if it has none that reaches outside QEMU. */
-export function chardevOf({ name, value }: CommandOption): Settings | null {
-  if (name === 'chardev') return Settings.read(value ?? '', 'backend');
+export function chardevOf({ name, value }: CommandOption): OptionSettings | null {
+  if (name === 'chardev') return OptionSettings.read(value ?? '', 'backend');
   if (!SHORT_FORM_OPTIONS.has(name)) return null;
   const text = (value ?? '').replace(MONITOR_PREFIX_PATTERN, '');
   const [, kind = '', rest = ''] = /^(\w+):(.*)$/s.exec(text) ?? [];
-  if (/^(?:file|pipe|pty)$/.test(kind)) return Settings.of({ backend: kind, path: rest }, false);
-  if (kind === 'unix') return Settings.read(rest, 'path').with({ backend: 'socket' });
-  if (kind === 'udp') return Settings.of({ backend: kind }, false);
+  if (/^(?:file|pipe|pty)$/.test(kind))
+    return OptionSettings.of({ backend: kind, path: rest }, false);
+  if (kind === 'unix') return OptionSettings.read(rest, 'path').with({ backend: 'socket' });
+  if (kind === 'udp') return OptionSettings.of({ backend: kind }, false);
   if (/^(?:tcp|telnet|tn3270|websocket)$/.test(kind)) {
-    const settings = Settings.read(rest, 'address');
+    const settings = OptionSettings.read(rest, 'address');
     const [, host, port] = /^\[?(.*?)\]?:([^:]*)$/.exec(settings.get('address') ?? '') ?? [];
     const protocol = kind === 'tcp' ? {} : { [kind]: 'on' };
     return settings.with({ address: null, backend: 'socket', host, port, ...protocol });
   }
-  return text.startsWith('/dev/') ? Settings.of({ backend: 'serial', path: text }, false) : null;
+  return text.startsWith('/dev/')
+    ? OptionSettings.of({ backend: 'serial', path: text }, false)
+    : null;
 }
 
 /** `change` returns its argument to leave a device alone. A changed short form becomes a `-chardev`. */
 export function mapChardevs(
   options: readonly CommandOption[],
-  change: (chardev: Settings) => Settings,
+  change: (chardev: OptionSettings) => OptionSettings,
 ): readonly CommandOption[] {
   return options.flatMap((option, at) => {
     const { name, value } = option;
@@ -50,7 +53,7 @@ export function mapChardevs(
 }
 
 /** The path of the Unix socket on which the device listens, if it does. */
-export function listeningPath(chardev: Settings): string | null {
-  const listens = chardev.get('backend') === 'socket' && chardev.isOn('server');
-  return listens && !chardev.isOn('abstract') ? chardev.get('path') : null;
+export function listeningPath(chardev: OptionSettings): string | null {
+  const isServerSocket = chardev.get('backend') === 'socket' && chardev.isOn('server');
+  return isServerSocket && !chardev.isOn('abstract') ? chardev.get('path') : null;
 }

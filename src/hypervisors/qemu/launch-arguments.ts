@@ -6,8 +6,8 @@
 import { DwcpError } from '../../util/errors.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../vmm/command-line.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
@@ -47,7 +47,7 @@ export function portableArguments(args: readonly string[], runDirectory: string 
     if (name === 'readconfig') return [option];
     if (PER_PROCESS_OPTIONS.has(name)) return TRANSLATED_OPTIONS.get(name) ?? [];
     if (chardevMonitorOf(option) !== null) return [];
-    const chardev = Settings.read(value ?? '', 'backend');
+    const chardev = OptionSettings.read(value ?? '', 'backend');
     // Drop the chardevs of monitors, except a multiplexed one, which devices such as a serial port
     // also use.
     const isMonitor = monitors.has(chardev.get('id') ?? '') && !chardev.isOn('mux');
@@ -67,7 +67,7 @@ export function chardevMonitorOf({
     const chardev = /^chardev:(.+)$/.exec(value ?? '')?.[1];
     return chardev === undefined ? null : { chardev, isControl: name !== 'monitor' };
   }
-  const settings = Settings.read(value ?? '', name === 'mon' ? 'chardev' : 'qom-type');
+  const settings = OptionSettings.read(value ?? '', name === 'mon' ? 'chardev' : 'qom-type');
   const chardev = settings.get('chardev') ?? '';
   if (name === 'mon') return { chardev, isControl: settings.get('mode') === 'control' };
   // QEMU 11.1 replaces `-mon` with these objects.

@@ -7,7 +7,7 @@ import { existsSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { longPath } from '../short-path.ts';
-import { type CommandOption, Settings } from '../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';
 import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
@@ -37,7 +37,7 @@ export function readMonitors(
 ): readonly Monitor[] {
   const sockets = new Map<string, string>();
   for (const { name, value } of options) {
-    const settings = Settings.read(value ?? '', 'backend');
+    const settings = OptionSettings.read(value ?? '', 'backend');
     const path = name === 'chardev' ? listeningPath(settings) : null;
     if (path === null) continue;
     sockets.set(settings.get('id') ?? '', path);
@@ -60,7 +60,7 @@ function socketOf(option: CommandOption, sockets: ReadonlyMap<string, string>): 
   const chardev = chardevMonitorOf(option)?.chardev;
   if (chardev !== undefined) return sockets.get(chardev) ?? null;
   if (!['qmp', 'qmp-pretty', 'monitor'].includes(option.name)) return null;
-  const settings = Settings.read(option.value ?? '', 'path');
+  const settings = OptionSettings.read(option.value ?? '', 'path');
   // The socket of a monitor that connects belongs to another program.
   if (!settings.isOn('server')) return null;
   return /^unix:(.+)$/.exec(settings.get('path') ?? '')?.[1] ?? null;
@@ -87,7 +87,7 @@ export function monitorArguments(monitors: readonly Monitor[]): readonly string[
       id: `dwcp-monitor-${index}`,
       path: destinationSocketPath(monitor, index),
     };
-    const chardev = Settings.of({ ...socket, server: 'on', wait: 'off' }, false);
+    const chardev = OptionSettings.of({ ...socket, server: 'on', wait: 'off' }, false);
     // Use `-qmp` or `-monitor`, which every QEMU accepts. `-mon` is deprecated since 11.1, and
     // older QEMUs lack its replacement.
     const option = monitor.isControl ? '-qmp' : '-monitor';

@@ -49,10 +49,11 @@ export class SocketPassingQmp {
       return { answer: askWithDescriptor(qmp, command, { ...args, uri: `fd:${PASSED_FD_NAME}` }) };
     }
     if (command === 'migrate-incoming' && path !== undefined) {
-      await this.#awaitStream(qmp, path, args);
+      await this.#listenForMigrationStream(qmp, path, args);
       return { answer: Promise.resolve({}) };
     }
-    if (command === 'nbd-server-start') return { answer: Promise.resolve(await this.#serve(qmp)) };
+    if (command === 'nbd-server-start')
+      return { answer: Promise.resolve(await this.#startNbdServer(qmp)) };
     if (command === 'nbd-server-stop') {
       // QEMU cannot remove the socket, whose presence means that the server runs.
       return { answer: qmp.ask(command, args).finally(() => this.#removeNbdSocket()) };
@@ -61,7 +62,7 @@ export class SocketPassingQmp {
   }
 
   /** QEMU takes only a connected descriptor for a migration, so the agent accepts in its place. */
-  async #awaitStream(qmp: Qmp, path: string, args: QmpArguments): Promise<void> {
+  async #listenForMigrationStream(qmp: Qmp, path: string, args: QmpArguments): Promise<void> {
     this.close();
     const server = await this.#listen(path);
     this.#incomingServer = server;
@@ -78,7 +79,7 @@ export class SocketPassingQmp {
     });
   }
 
-  async #serve(qmp: Qmp): Promise<unknown> {
+  async #startNbdServer(qmp: Qmp): Promise<unknown> {
     const server = await this.#listen(this.#nbdPath());
     try {
       await passSocket(qmp, server).finally(() => server.close());
@@ -115,7 +116,7 @@ export class SocketPassingQmp {
 
 function passSocket(qmp: Qmp, socket: Socket | Server): Promise<unknown> {
   socket.on('error', () => {});
-  return qmp.giveConnection(PASSED_FD_NAME, { fd: () => descriptorOf(socket) });
+  return qmp.passConnectionFd(PASSED_FD_NAME, { fd: () => descriptorOf(socket) });
 }
 
 /** If QEMU refuses the command, it must close the descriptor, or the other end would wait for it. */

@@ -49,7 +49,7 @@ export class RealQemuProcess implements QemuProcess {
   };
   readonly #throttle: ThreadThrottle;
   /** Null if QEMU can open the sockets in its run directory itself. */
-  readonly #passedSockets: SocketPassingQmp | null;
+  readonly #socketPasser: SocketPassingQmp | null;
   #qmpConnection: Promise<Qmp> | null;
   /** The value of `#qmpConnection`, once a command has gone through it. */
   #readyQmp: Qmp | null = null;
@@ -67,7 +67,7 @@ export class RealQemuProcess implements QemuProcess {
     this.storage = processStorage(reference);
     this.runDirectory = runDirectory;
     this.#throttle = new ThreadThrottle(reference.pid);
-    this.#passedSockets = needsPassedSockets ? new SocketPassingQmp(runDirectory) : null;
+    this.#socketPasser = needsPassedSockets ? new SocketPassingQmp(runDirectory) : null;
     qmp?.subscribe(this.#qmpListener);
     this.#qmpConnection = qmp === null ? null : Promise.resolve(qmp);
   }
@@ -98,7 +98,7 @@ export class RealQemuProcess implements QemuProcess {
     const opening = this.qmp();
     opening.then(
       (qmp) => {
-        const socketPasser = this.#passedSockets;
+        const socketPasser = this.#socketPasser;
         if (socketPasser !== null)
           return completeFromPromise(() => socketPasser.ask(qmp, command, args), done);
         if (this.#qmpConnection === opening) this.#readyQmp = qmp;
@@ -109,7 +109,7 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   giveConnection(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
-    completeFromPromise(async () => (await this.qmp()).giveConnection(name, connection), done);
+    completeFromPromise(async () => (await this.qmp()).passConnectionFd(name, connection), done);
   }
 
   onEvent(listener: (event: QmpEvent) => void): () => void {
@@ -170,7 +170,7 @@ export class RealQemuProcess implements QemuProcess {
     this.#disconnect();
   }
 
-  lastOutput(): string {
+  logTail(): string {
     return stderrTail(this.runDirectory);
   }
 
@@ -183,7 +183,7 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   #disconnect(): void {
-    this.#passedSockets?.close();
+    this.#socketPasser?.close();
     this.#qmpConnection?.then(
       (qmp) => qmp.close(),
       () => {},
@@ -198,7 +198,7 @@ export class RealQemuProcess implements QemuProcess {
    * meanwhile.
    */
   #onDisconnected(): void {
-    this.#passedSockets?.close();
+    this.#socketPasser?.close();
     this.#qmpConnection = null;
     this.#readyQmp = null;
     const { name, pid } = this.reference;

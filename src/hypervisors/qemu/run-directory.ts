@@ -3,7 +3,7 @@
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import type { GuestReference } from '../../ports/hypervisor.ts';
-import type { SavedSettings } from '../../ports/qemu/guest.ts';
+import type { SavedMigrationSettings } from '../../ports/qemu/guest.ts';
 import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
@@ -81,11 +81,11 @@ export class RunRecords {
   }
 
   /** Only for records on the host's own file system. */
-  guestVersion(): string {
+  guestRecordVersion(): string {
     return fileChangeStampOf(this.#path(GUEST_RECORD_FILE));
   }
 
-  writeGuest(record: QemuRecord): void {
+  writeGuestRecord(record: QemuRecord): void {
     this.#files.write(this.#path(GUEST_RECORD_FILE), JSON.stringify(record));
   }
 
@@ -133,14 +133,14 @@ export class RunRecords {
     this.#files.write(this.#path(PAUSE_CAUSE_FILE), cause);
   }
 
-  savedSettings(): SavedSettings | null {
+  savedSettings(): SavedMigrationSettings | null {
     const read = this.#read(SAVED_SETTINGS_FILE, (text) =>
       settingsSchema.parse(JSON.parse(text), JITLESS_PARSE_OPTIONS),
     );
     return read.type === 'unreadable' ? 'unknown' : valueIfPresent(read);
   }
 
-  saveSettings(settings: SavedSettings): void {
+  saveSettings(settings: SavedMigrationSettings): void {
     this.#files.write(this.#path(SAVED_SETTINGS_FILE), JSON.stringify(settings));
   }
 
@@ -182,7 +182,7 @@ export class QemuRecords {
     );
   }
 
-  readable(): readonly RecordedQemu[] {
+  listReadableRecords(): readonly RecordedQemu[] {
     return this.runs().flatMap((run) => {
       const record = valueIfPresent(run.guest());
       return record === null ? [] : { run, record };

@@ -44,7 +44,7 @@ type Pair = readonly [key: string, value: unknown];
  * The `key=value` pairs of one QEMU command-line option. Keys may repeat, and their order may
  * matter.
  */
-export class Settings {
+export class OptionSettings {
   readonly #pairs: readonly Pair[];
   readonly #isJson: boolean;
 
@@ -54,10 +54,10 @@ export class Settings {
   }
 
   /** `impliedKey` is the key for a leading bare value, such as `driver` in `-device e1000`. */
-  static read(text: string, impliedKey: string): Settings {
+  static read(text: string, impliedKey: string): OptionSettings {
     if (text.startsWith('{')) {
       try {
-        return new Settings(Object.entries(JSON.parse(text) as object), true);
+        return new OptionSettings(Object.entries(JSON.parse(text) as object), true);
       } catch {
         // QEMU refuses malformed JSON too, so parsing the text as pairs does no harm.
       }
@@ -67,11 +67,11 @@ export class Settings {
       if (at >= 0) return [part.slice(0, at), part.slice(at + 1).replaceAll(',,', ',')];
       return index === 0 ? [impliedKey, part.replaceAll(',,', ',')] : [part, undefined];
     });
-    return new Settings(pairs, false);
+    return new OptionSettings(pairs, false);
   }
 
-  static of(values: Readonly<Record<string, unknown>>, isJson = true): Settings {
-    return new Settings(Object.entries(values), isJson);
+  static of(values: Readonly<Record<string, unknown>>, isJson = true): OptionSettings {
+    return new OptionSettings(Object.entries(values), isJson);
   }
 
   get(key: string): string | null {
@@ -90,22 +90,22 @@ export class Settings {
   }
 
   /** Returns a copy with the changes applied. A null value removes its key. */
-  with(changes: Readonly<Record<string, unknown>>): Settings {
+  with(changes: Readonly<Record<string, unknown>>): OptionSettings {
     const unchangedPairs = this.#pairs.filter(([key]) => !(key in changes));
     const added = Object.entries(changes).filter(([, value]) => value !== null);
-    return new Settings([...unchangedPairs, ...added], this.#isJson);
+    return new OptionSettings([...unchangedPairs, ...added], this.#isJson);
   }
 
-  without(isUnwanted: (key: string) => boolean): Settings {
-    return new Settings(
+  without(isUnwanted: (key: string) => boolean): OptionSettings {
+    return new OptionSettings(
       this.#pairs.filter(([key]) => !isUnwanted(key)),
       this.#isJson,
     );
   }
 
   /** Converts JSON to `key=value` pairs with dotted keys, which `-blockdev` accepts as well. */
-  flat(): Settings {
-    return this.#isJson ? new Settings(this.#pairs.flatMap(flatPairs), false) : this;
+  flat(): OptionSettings {
+    return this.#isJson ? new OptionSettings(this.#pairs.flatMap(flatPairs), false) : this;
   }
 
   /** The pairs whose values are text. */

@@ -34,7 +34,7 @@ export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: []
 const START_STALL_MS = 20_000;
 /** The time that QEMU gets to exit after closing its socket. */
 const EXIT_TIMEOUT_MS = 2_000;
-const LOG_BYTES_SHOWN = 800;
+const LOG_TAIL_BYTES = 800;
 /**
  * A shell that waits for a line on stdin and then execs QEMU. A page is charged to the cgroup that
  * allocates it, so a QEMU that preallocates must wait until it is in its own cgroup.
@@ -115,11 +115,11 @@ async function spawnUntilReady(
   child.unref();
   const abandon = (): void => void child.kill('SIGKILL');
   const isExited = (): boolean => child.exitCode !== null || child.signalCode !== null;
-  let endWatch = (): void => {};
+  let stopProgressWatch = (): void => {};
   const failure = new Promise<DwcpError>((resolve) => {
     const reportMissingBinary = (cause: Error): void =>
       resolve(qemuMissingError(command[0] ?? '', cause));
-    endWatch = watchProgress({
+    stopProgressWatch = watchProgress({
       pid: () => child.pid ?? null,
       onProgress: ({ pid }) => start.onProgress?.({ pid, abandon }),
       limit: {
@@ -144,7 +144,7 @@ async function spawnUntilReady(
   // Ignore write errors: if the waiting shell died, its exit reports that.
   child.stdin?.on('error', () => {}).end('\n');
   const error = await Promise.race([whenReady, failure]);
-  endWatch();
+  stopProgressWatch();
   try {
     const processIdentity = error ? null : identifyProcess(pid ?? 0);
     if (processIdentity === null) throw error ?? startFailedError(runDirectory);
@@ -222,7 +222,7 @@ export function qmpArgument(runDirectory: string): string {
 /** The tail of QEMU's log. Empty when the log is empty or missing. */
 export function stderrTail(runDirectory: string): string {
   try {
-    return readFileSync(join(runDirectory, 'log'), 'utf8').trim().slice(-LOG_BYTES_SHOWN);
+    return readFileSync(join(runDirectory, 'log'), 'utf8').trim().slice(-LOG_TAIL_BYTES);
   } catch {
     return '';
   }

@@ -8,12 +8,15 @@ import type { Machine, ProcessEffect, ProcessInput } from '../../protocols/vmm/m
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
 
-type Process = Pick<QemuProcess, 'execute' | 'freeze' | 'thaw' | 'kill' | 'onEvent' | 'onExit'>;
+type QemuProcessControl = Pick<
+  QemuProcess,
+  'execute' | 'freeze' | 'thaw' | 'kill' | 'onEvent' | 'onExit'
+>;
 
 export interface RunnerDependencies<Tag, Input, Effect> {
   readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
   /** Null if QEMU is still starting. `listen` then names it. */
-  readonly process: Process | null;
+  readonly process: QemuProcessControl | null;
   /** Takes the commands of a machine that only talks to QEMU, and so needs no `process`. */
   readonly monitor?: Pick<QemuProcess, 'execute'>;
   readonly clock: Clock;
@@ -29,7 +32,7 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
   readonly #dependencies: RunnerDependencies<Tag, Input, Effect>;
   readonly #queuedInputs: (Input | ProcessInput<Tag>)[] = [];
   readonly #timers = new Map<Tag, Timer>();
-  #currentProcess: Process | null;
+  #currentProcess: QemuProcessControl | null;
   #unsubscribers: readonly (() => void)[] = [];
   #isStepping = false;
 
@@ -38,13 +41,13 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
     this.#currentProcess = dependencies.process;
   }
 
-  get #process(): Process {
+  get #process(): QemuProcessControl {
     assert(this.#currentProcess !== null, 'QEMU has started');
     return this.#currentProcess;
   }
 
   /** Directs effects to `process`, and passes its events and its exit to the machine. */
-  listen(process: Process = this.#process): void {
+  listen(process: QemuProcessControl = this.#process): void {
     this.stopListening();
     this.#currentProcess = process;
     this.#unsubscribers = [

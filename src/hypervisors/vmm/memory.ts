@@ -1,7 +1,7 @@
 /** The files in which a QEMU process shares its guest's RAM, found from outside of the process. */
 import { readdirSync, readFileSync, type Stats, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { readPieces } from '../../native.ts';
+import { readAtOffsets } from '../../native.ts';
 import { withFile } from '../image-files.ts';
 
 export const PAGE_BYTES = 4096;
@@ -42,7 +42,7 @@ export function allocatedBytes(files: readonly MappedFile[]): number | null {
 /** The kernel walks all page tables to write this file, which is too slow for the event loop. */
 export async function readSmaps(pid: number): Promise<string> {
   const text = await withFile(`/proc/${pid}/smaps`, 'r', ({ fd }) =>
-    readPieces(fd, [0], Number.MAX_SAFE_INTEGER),
+    readAtOffsets(fd, [0], Number.MAX_SAFE_INTEGER),
   );
   return text.toString('latin1');
 }
@@ -50,14 +50,14 @@ export async function readSmaps(pid: number): Promise<string> {
 /** The entries of `/proc/PID/smaps` for the mappings of these files. */
 export async function smapsEntriesOf(
   pid: number,
-  files: readonly Mapping[],
+  files: readonly FileMapping[],
 ): Promise<readonly string[]> {
   return (await readSmaps(pid))
     .split(/^(?=[0-9a-f]+-[0-9a-f]+ )/m)
     .filter((entry) => files.some(({ device, inode }) => entry.includes(` ${device} ${inode} `)));
 }
 
-type Mapping = Omit<MappedFile, 'path'>;
+type FileMapping = Omit<MappedFile, 'path'>;
 
 /** `root` is the directory that contains `/proc`. */
 export function sharedFiles(pid: number, root: string = '/'): readonly MappedFile[] {
@@ -70,8 +70,8 @@ export function sharedFiles(pid: number, root: string = '/'): readonly MappedFil
 }
 
 /** The shared writable mappings from offset 0. Adjacent lines are merged, because the kernel may split a mapping. */
-function readSharedMappings(path: string): readonly Mapping[] {
-  const found: Mapping[] = [];
+function readSharedMappings(path: string): readonly FileMapping[] {
+  const found: FileMapping[] = [];
   for (const line of readFileSync(path, 'utf8').split('\n')) {
     const parts = /^(\w+)-(\w+) rw.s (\w+) (\S+) (\d+)/.exec(line);
     if (parts === null) continue;
@@ -94,7 +94,7 @@ function readSharedMappings(path: string): readonly Mapping[] {
 }
 
 /** Null unless `path` leads to the mapped file. */
-function statIfMappedFile(path: string, { device, inode }: Mapping): Stats | null {
+function statIfMappedFile(path: string, { device, inode }: FileMapping): Stats | null {
   try {
     const found = statSync(path);
     return found.ino === inode && formatDeviceNumber(found.dev) === device ? found : null;

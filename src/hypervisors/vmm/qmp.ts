@@ -126,7 +126,7 @@ export class Qmp {
    * Gives QEMU a copy of the connection's socket. The descriptor travels with a space between two
    * commands, and QEMU keeps it for the `getfd` that follows.
    */
-  giveConnection(fdname: string, connection: Pick<DedicatedConnection, 'fd'>): Promise<unknown> {
+  passConnectionFd(fdname: string, connection: Pick<DedicatedConnection, 'fd'>): Promise<unknown> {
     const { socket } = this;
     const isSent =
       socket.writableLength === 0 &&
@@ -172,16 +172,16 @@ export class Qmp {
     ) {
       const line = this.unparsedText.slice(0, end).trim();
       this.unparsedText = this.unparsedText.slice(end + 1);
-      if (line !== '' && this.closeError === null) this.readLine(line);
+      if (line !== '' && this.closeError === null) this.handleLine(line);
     }
     if (this.unparsedText.length > MAX_LINE_BYTES)
       this.fail(malformedReplyError('a line is too long'));
   }
 
-  private readLine(line: string): void {
+  private handleLine(line: string): void {
     const message = parseObject(line);
     if (message === null) this.fail(malformedReplyError(`not a JSON object: ${line.slice(0, 80)}`));
-    else if ('QMP' in message) this.greet();
+    else if ('QMP' in message) this.negotiateCapabilities();
     else if (typeof message['event'] === 'string') {
       const data = message['data'];
       this.listener.onEvent({ name: message['event'], data: isObject(data) ? data : {} });
@@ -199,7 +199,7 @@ export class Qmp {
     else pending.done(failed(commandFailedError(pending.command, message['error'])));
   }
 
-  private greet(): void {
+  private negotiateCapabilities(): void {
     this.execute('qmp_capabilities', {}, (outcome) => {
       if (!outcome.ok) return this.fail(outcome.error);
       clearTimeout(this.openTimer);

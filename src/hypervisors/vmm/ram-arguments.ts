@@ -1,7 +1,12 @@
 /** The size and page size of a QEMU's RAM, read from its command line. */
 import { statfsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { type CommandOption, readCommandLine, Settings, writeCommandLine } from './command-line.ts';
+import {
+  type CommandOption,
+  OptionSettings,
+  readCommandLine,
+  writeCommandLine,
+} from './command-line.ts';
 
 export interface RamPart {
   readonly sizeBytes: number;
@@ -33,7 +38,7 @@ export function ramParts(args: readonly string[], pid: number | null): readonly 
   const { machine, modules } = ramBackendIds(options);
   const partsOf = (ids: readonly string[]): readonly RamPart[] => {
     const backends = options.filter(isMemoryBackend);
-    const settings = backends.map(({ value }) => Settings.read(value ?? '', 'qom-type'));
+    const settings = backends.map(({ value }) => OptionSettings.read(value ?? '', 'qom-type'));
     return settings
       .filter((each) => ids.includes(each.get('id') ?? ''))
       .flatMap((each) => ramPartOf(each, pid) ?? []);
@@ -55,7 +60,7 @@ export function withExplicitHugePages(args: readonly string[], pid: number): rea
   if (!args.some((arg) => arg.includes(FD_PATH_PREFIX))) return args;
   const parsed = readCommandLine(args).map((option) => {
     if (!isMemoryBackend(option)) return option;
-    const settings = Settings.read(option.value ?? '', 'qom-type');
+    const settings = OptionSettings.read(option.value ?? '', 'qom-type');
     const path = settings.get('mem-path');
     const pageBytes = path?.startsWith(FD_PATH_PREFIX) ? hugePageBytesAt(path, pid) : 0;
     if (pageBytes === 0) return option;
@@ -73,7 +78,9 @@ export function withExplicitHugePages(args: readonly string[], pid: number): rea
 /** The size given by `-m`. */
 function baseRamBytes(options: readonly CommandOption[]): number {
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
-  return parseSizeBytes(Settings.read(memory, 'size').get('size') ?? '', MIB) ?? DEFAULT_RAM_BYTES;
+  return (
+    parseSizeBytes(OptionSettings.read(memory, 'size').get('size') ?? '', MIB) ?? DEFAULT_RAM_BYTES
+  );
 }
 
 /** Ids of the backends that are RAM of the guest, and not of a device. */
@@ -84,20 +91,20 @@ export function ramBackendIds(options: readonly CommandOption[]): {
   const idsOf = (idOfOption: (option: CommandOption) => string | null): readonly string[] =>
     options.flatMap((option) => idOfOption(option) ?? []);
   const machine = idsOf(({ name, value }) => {
-    const settings = Settings.read(value ?? '', 'type');
+    const settings = OptionSettings.read(value ?? '', 'type');
     if (name === 'machine' || name === 'M') return settings.get('memory-backend');
     return name === 'numa' ? settings.get('memdev') : null;
   });
-  const modules = idsOf(({ name, value }) => {
-    const settings = Settings.read(value ?? '', 'driver');
-    const isModule = name === 'device' && settings.get('driver') === 'pc-dimm';
-    return isModule ? settings.get('memdev') : null;
+  const dimmBackendIds = idsOf(({ name, value }) => {
+    const settings = OptionSettings.read(value ?? '', 'driver');
+    const isDimm = name === 'device' && settings.get('driver') === 'pc-dimm';
+    return isDimm ? settings.get('memdev') : null;
   });
-  return { machine, modules };
+  return { machine, modules: dimmBackendIds };
 }
 
 /** The size and page size of a backend. Null without a valid `size`. */
-export function ramPartOf(settings: Settings, pid: number | null = null): RamPart | null {
+export function ramPartOf(settings: OptionSettings, pid: number | null = null): RamPart | null {
   const sizeBytes = parseSizeBytes(settings.get('size') ?? '', 1);
   if (sizeBytes === null) return null;
   if (!settings.isOn('hugetlb')) {
@@ -122,7 +129,8 @@ function hugePageBytesAt(path: string | null, pid: number | null): number {
 }
 
 export function isMemoryBackend({ name, value }: CommandOption): boolean {
-  const type = name === 'object' ? Settings.read(value ?? '', 'qom-type').get('qom-type') : null;
+  const type =
+    name === 'object' ? OptionSettings.read(value ?? '', 'qom-type').get('qom-type') : null;
   return type?.startsWith('memory-backend-') === true;
 }
 

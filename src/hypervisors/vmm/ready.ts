@@ -12,7 +12,7 @@ import type { ProcessIdentity } from '../process-control.ts';
 import { parseStat } from '../process-stat.ts';
 import { readTextOrEmpty } from './find-process.ts';
 
-export interface ReadyMonitor {
+export interface ReadinessMonitor {
   /**
    * QEMU arguments that add a temporary monitor, which connects to the agent. They must come after
    * the arguments of all other monitors.
@@ -27,7 +27,7 @@ export interface ReadyMonitor {
  * Listens on a socket to which a starting QEMU connects a temporary QMP monitor. An answer on it
  * shows that QEMU's main loop runs, so that its regular QMP socket is now safe to use.
  */
-export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
+export async function listenForReady(qmpPath: string): Promise<ReadinessMonitor> {
   const path = `${qmpPath}.ready`;
   rmSync(path, { force: true });
   const server = createServer();

@@ -23,7 +23,7 @@ export type Request =
   /** Tells a host that the CRL has changed. */
   | { readonly type: 'notify' };
 
-export interface Answer {
+export interface CaAnswer {
   readonly refusal?: { readonly message: string; readonly hint: string } | undefined;
   readonly crlPem?: string | undefined;
   readonly certificatePem?: string | undefined;
@@ -32,7 +32,7 @@ export interface Answer {
   readonly electionMs?: number | undefined;
 }
 
-export const requestSchema: z.ZodType<Request> = z.discriminatedUnion('type', [
+export const caRequestSchema: z.ZodType<Request> = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('join'),
     host: z.string(),
@@ -43,7 +43,7 @@ export const requestSchema: z.ZodType<Request> = z.discriminatedUnion('type', [
   z.object({ type: z.literal('notify') }),
 ]);
 
-const answerSchema: z.ZodType<Answer> = z.object({
+const caAnswerSchema: z.ZodType<CaAnswer> = z.object({
   refusal: z.object({ message: z.string(), hint: z.string() }).optional(),
   crlPem: z.string().optional(),
   certificatePem: z.string().optional(),
@@ -57,7 +57,7 @@ export interface PinnedHost {
   readonly pin: string;
 }
 
-export interface Reply extends Answer {
+export interface Reply extends CaAnswer {
   readonly authorityPem: string;
   /** This host's address on the way to the callee. */
   readonly localHost: string;
@@ -84,7 +84,7 @@ export async function sendCaRequest(
     const authorityPem = verifyCalleeChain(socket, callee, calleeLabel);
     const localHost = socket.localAddress ?? '';
     socket.write(`${JSON.stringify(request)}\n`);
-    const answer = answerSchema.parse(await readJsonLine(socket, ANSWER_BYTES_MAX));
+    const answer = caAnswerSchema.parse(await readJsonLine(socket, ANSWER_BYTES_MAX));
     if (answer.refusal === undefined) return { ...answer, authorityPem, localHost };
     const { message, hint } = answer.refusal;
     throw new DwcpError(

@@ -13,7 +13,7 @@ import { NODE_VALIDITY_DAYS, signNodeCertificate } from '../authority.ts';
 import { withAuthorityLock } from '../authority-lock.ts';
 import { type IdentityFiles, loadAuthority, replaceFile } from '../files.ts';
 import { checkNodeId, nodeIdOf } from '../node-id.ts';
-import { normalizeSerial, readSigned } from '../revocation-list.ts';
+import { normalizeSerial, readSignedCrl } from '../revocation-list.ts';
 import { crlFileOf, recordIssued, serialsIssuedTo, signNextCrl } from '../revocation-signing.ts';
 import { SECRET_BYTES, sha256 } from './token.ts';
 
@@ -122,11 +122,11 @@ export async function renewCertificate(
     if (readRevokedSerials(directory).has(normalizeSerial(current.serialNumber)))
       throw revokedCertificateError(host);
     const grant = readGrant(directory, host) ?? {};
-    const latest = new X509Certificate(grant.certificatePem ?? current.raw);
-    if (!isRenewalDue(latest) && latest.publicKey.equals(current.publicKey)) {
-      if (readRevokedSerials(directory).has(normalizeSerial(latest.serialNumber)))
+    const latestCertificate = new X509Certificate(grant.certificatePem ?? current.raw);
+    if (!isRenewalDue(latestCertificate) && latestCertificate.publicKey.equals(current.publicKey)) {
+      if (readRevokedSerials(directory).has(normalizeSerial(latestCertificate.serialNumber)))
         throw revokedCertificateError(host);
-      return latest.toString();
+      return latestCertificate.toString();
     }
     return recordGrant(
       directory,
@@ -159,8 +159,8 @@ function checkToken(directory: string, { host, secret, publicKey }: TokenRedempt
   }
   if (grant.certificatePem === undefined) {
     if (Date.now() < grant.token.untilMs) return grant;
-    const until = new Date(grant.token.untilMs).toISOString();
-    throw identityError(`this token for "${host}" expired on ${until}`, newTokenHint(host));
+    const expiryText = new Date(grant.token.untilMs).toISOString();
+    throw identityError(`this token for "${host}" expired on ${expiryText}`, newTokenHint(host));
   }
   const grantedCertificate = new X509Certificate(grant.certificatePem);
   if (publicKeyDerOf(grantedCertificate).toString('base64') !== publicKey) {
@@ -193,7 +193,7 @@ function validSerials(directory: string, host: string): readonly string[] {
 }
 
 function readRevokedSerials(directory: string): ReadonlySet<string> {
-  const { crl } = readSigned(crlFileOf(directory), loadAuthority(directory).certificatePem);
+  const { crl } = readSignedCrl(crlFileOf(directory), loadAuthority(directory).certificatePem);
   return new Set(crl.entries.map(({ serialNumber }) => normalizeSerial(serialNumber)));
 }
 

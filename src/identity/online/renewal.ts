@@ -15,7 +15,7 @@ import { CRL_VALIDITY_DAYS } from '../list-days.ts';
 import { nodeIdOf } from '../node-id.ts';
 import { parseRevocationList, type RevocationList } from '../revocation-list.ts';
 import { crlFileOf, signNextCrl } from '../revocation-signing.ts';
-import { type Answer, type Request, sendCaRequest } from './exchange.ts';
+import { type CaAnswer, type Request, sendCaRequest } from './exchange.ts';
 import * as grants from './grants.ts';
 import { AuthorityService } from './service.ts';
 import { authorityPinOf } from './token.ts';
@@ -37,11 +37,11 @@ export interface RenewalDependencies {
   readonly isMember: grants.IsMember;
   readonly isByzantine: () => boolean;
   /** Makes the host use the files that were just written. */
-  readonly reload: () => void;
+  readonly reloadCredentials: () => void;
   readonly log: (level: 'info' | 'warn', message: string) => void;
 }
 
-export class Renewal {
+export class CredentialRenewal {
   readonly service: AuthorityService;
   readonly #dependencies: RenewalDependencies;
   readonly #authorityDirectory: string;
@@ -103,11 +103,12 @@ export class Renewal {
     const isAttemptDue = sinceLastAttemptMs >= this.#attemptIntervalMs;
     if (!isAttemptDue && (this.#lastErrorMessage !== null || !isIssuer)) return;
     if (isAttemptDue) this.#lastAttemptAtMs = Date.now();
-    const pauseMs = this.#lastErrorMessage === null ? 0 : this.#attemptIntervalMs;
+    const previousBackOffMs = this.#lastErrorMessage === null ? 0 : this.#attemptIntervalMs;
     this.#attemptIntervalMs = FETCH_INTERVAL_MS;
     try {
-      if (!isIssuer) await this.#fetch();
-      else if (isAttemptDue || this.#readSigned() !== this.#lastCaCrlPem) await this.#sign();
+      if (!isIssuer) await this.#fetchFromIssuer();
+      else if (isAttemptDue || this.#readCaCrlPem() !== this.#lastCaCrlPem)
+        await this.#renewAsIssuer();
       this.#lastErrorMessage = null;
     } catch (error) {
       const { message } = error as Error;
@@ -120,20 +121,20 @@ export class Renewal {
       this.#lastErrorMessage = message;
       this.#attemptIntervalMs = Math.min(
         FETCH_INTERVAL_MS,
-        2 * Math.max(POLL_INTERVAL_MS, pauseMs),
+        2 * Math.max(POLL_INTERVAL_MS, previousBackOffMs),
       );
     }
   }
 
-  #readSigned(): string {
+  #readCaCrlPem(): string {
     return readFileSync(crlFileOf(this.#authorityDirectory), 'utf8');
   }
 
-  async #sign(): Promise<void> {
+  async #renewAsIssuer(): Promise<void> {
     const { credentials, isMember, peers } = this.#dependencies;
     const directory = this.#authorityDirectory;
     this.#lastCaCrlPem = await withAuthorityLock(directory, async () => {
-      const caCrl = this.#parse(this.#readSigned());
+      const caCrl = this.#parseCrl(this.#readCaCrlPem());
       // After the CA was restored from a backup, this host may know revocations that the CA lacks.
       const { serials, number } = credentials.revocationList ?? caCrl;
       const missingSerials = [...serials].filter((serial) => !caCrl.serials.has(serial));
@@ -143,16 +144,19 @@ export class Renewal {
       if (isResignDue || isBehind || missingSerials.length > 0) {
         await signNextCrl(directory, missingSerials, CRL_VALIDITY_DAYS, number);
       }
-      return this.#readSigned();
+      return this.#readCaCrlPem();
     });
-    if (this.#takeList(this.#lastCaCrlPem)) void this.#notify(peers().map(({ id }) => id));
+    if (this.#installCrlIfNewer(this.#lastCaCrlPem))
+      void this.#notifyCrlChanged(peers().map(({ id }) => id));
     const currentCertificate = new X509Certificate(credentials.identity.certificatePem);
     if (grants.isRenewalDue(currentCertificate))
-      this.#takeCertificate(await grants.renewCertificate(directory, currentCertificate, isMember));
+      this.#installCertificateIfNewer(
+        await grants.renewCertificate(directory, currentCertificate, isMember),
+      );
   }
 
   /** A host that misses this learns of the new CRL at its next fetch. */
-  async #notify(hosts: readonly string[]): Promise<void> {
+  async #notifyCrlChanged(hosts: readonly string[]): Promise<void> {
     const remainingHosts = hosts.values();
     const notifyRemainingHosts = async (): Promise<void> => {
       for (const host of remainingHosts)
@@ -161,7 +165,7 @@ export class Renewal {
     await Promise.all(Array.from({ length: NOTIFY_CONCURRENCY }, notifyRemainingHosts));
   }
 
-  async #fetch(): Promise<void> {
+  async #fetchFromIssuer(): Promise<void> {
     const untriedHosts = this.#dependencies.peers().map(({ id }) => id);
     let problem: unknown;
     for (
@@ -176,8 +180,8 @@ export class Renewal {
       );
       try {
         const { crlPem, certificatePem, issuer } = await this.#sendRequest(host, { type: 'renew' });
-        if (crlPem !== undefined) this.#takeList(crlPem);
-        if (certificatePem !== undefined) this.#takeCertificate(certificatePem);
+        if (crlPem !== undefined) this.#installCrlIfNewer(crlPem);
+        if (certificatePem !== undefined) this.#installCertificateIfNewer(certificatePem);
         this.#issuerHost = issuer ?? this.#issuerHost;
         if (issuer === host) return;
       } catch (error) {
@@ -187,7 +191,7 @@ export class Renewal {
     throw problem ?? new Error("no host with the CA's key was found");
   }
 
-  async #sendRequest(host: string, request: Request): Promise<Answer> {
+  async #sendRequest(host: string, request: Request): Promise<CaAnswer> {
     const peer = this.#dependencies.peers().find(({ id }) => id === host);
     if (peer === undefined || this.#isStopped) return {};
     const { authorityPem, certificatePem: cert, privateKeyPem: key } = this.#identity;
@@ -202,23 +206,23 @@ export class Renewal {
     return this.#dependencies.credentials.identity;
   }
 
-  #parse(pem: string): RevocationList {
+  #parseCrl(pem: string): RevocationList {
     return parseRevocationList("the CA's CRL", pem, this.#identity.authorityPem);
   }
 
   /** Returns true if the CRL is newer than the one in use, and so replaced it. */
-  #takeList(pem: string): boolean {
-    const { credentials, files, reload } = this.#dependencies;
+  #installCrlIfNewer(pem: string): boolean {
+    const { credentials, files, reloadCredentials } = this.#dependencies;
     const currentCrl = credentials.revocationList;
     if (this.#isStopped || pem === currentCrl?.pem) return false;
-    const list = this.#parse(pem);
+    const list = this.#parseCrl(pem);
     if (list.number <= (currentCrl?.number ?? 0n)) return false;
     replaceFile(files.crlFile, list.pem);
-    reload();
+    reloadCredentials();
     return true;
   }
 
-  #takeCertificate(pem: string): void {
+  #installCertificateIfNewer(pem: string): void {
     const { nodeId, authorityPem, certificatePem } = this.#identity;
     const [newCertificate, currentCertificate] = [
       new X509Certificate(pem),
@@ -235,14 +239,14 @@ export class Renewal {
     )
       return;
     replaceFile(this.#dependencies.files.certFile, newCertificate.toString());
-    this.#dependencies.reload();
+    this.#dependencies.reloadCredentials();
     this.#dependencies.log(
       'info',
       `renewed the certificate of this host until ${newCertificate.validTo}`,
     );
   }
 
-  async #answer(request: Request, caller: X509Certificate | null): Promise<Answer> {
+  async #answer(request: Request, caller: X509Certificate | null): Promise<CaAnswer> {
     const { credentials, isMember, electionMs, log } = this.#dependencies;
     const directory = this.#authorityDirectory;
     const { nodeId } = this.#identity;
@@ -250,7 +254,7 @@ export class Renewal {
       if (!this.#isIssuer) throw identityError(`"${nodeId}" lacks the CA's key, or runs PBFT`);
       const certificatePem = await grants.redeemJoinToken(directory, request, isMember);
       log('info', `granted a certificate to "${request.host}", which presented a join token`);
-      return { certificatePem, crlPem: this.#readSigned(), electionMs };
+      return { certificatePem, crlPem: this.#readCaCrlPem(), electionMs };
     }
     if (caller === null || credentials.isRevoked(caller)) {
       throw identityError('the certificate has expired, was revoked, or is from another CA');

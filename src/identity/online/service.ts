@@ -4,12 +4,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import { DwcpError } from '../../util/errors.ts';
 import {
-  type Answer,
+  type CaAnswer,
+  caRequestSchema,
   EXCHANGE_TIMEOUT_MS,
   REQUEST_BYTES_MAX,
   type Request,
   readJsonLine,
-  requestSchema,
 } from './exchange.ts';
 
 const CONNECTIONS_MAX = 64;
@@ -18,7 +18,7 @@ export const REFUSAL_INTERVAL_MIN_MS = 250;
 
 export interface ServiceDependencies {
   /** `caller` is the client's certificate, if our CA signed it and it has not expired. */
-  readonly answer: (request: Request, caller: X509Certificate | null) => Promise<Answer>;
+  readonly answer: (request: Request, caller: X509Certificate | null) => Promise<CaAnswer>;
   readonly onRefused: (why: string, from: string) => void;
 }
 
@@ -34,31 +34,31 @@ export class AuthorityService {
   serve(socket: TLSSocket): void {
     // Dropping the oldest keeps idle connections from locking hosts out.
     const [oldest] = this.#openSockets.size < CONNECTIONS_MAX ? [] : this.#openSockets;
-    if (oldest !== undefined) this.#drop(oldest);
+    if (oldest !== undefined) this.#destroySocket(oldest);
     this.#openSockets.add(socket);
-    const timer = setTimeout(() => this.#drop(socket), EXCHANGE_TIMEOUT_MS);
+    const timer = setTimeout(() => this.#destroySocket(socket), EXCHANGE_TIMEOUT_MS);
     socket.once('close', () => {
       clearTimeout(timer);
       this.#openSockets.delete(socket);
     });
     this.#answer(socket).then(
       (answer) => socket.end(`${JSON.stringify(answer)}\n`),
-      () => this.#drop(socket),
+      () => this.#destroySocket(socket),
     );
   }
 
   close(): void {
-    for (const socket of this.#openSockets) this.#drop(socket);
+    for (const socket of this.#openSockets) this.#destroySocket(socket);
   }
 
-  #drop(socket: TLSSocket): void {
+  #destroySocket(socket: TLSSocket): void {
     this.#openSockets.delete(socket);
     socket.destroy();
   }
 
-  async #answer(socket: TLSSocket): Promise<Answer> {
+  async #answer(socket: TLSSocket): Promise<CaAnswer> {
     const from = socket.remoteAddress ?? '';
-    const request = requestSchema.parse(await readJsonLine(socket, REQUEST_BYTES_MAX));
+    const request = caRequestSchema.parse(await readJsonLine(socket, REQUEST_BYTES_MAX));
     const caller = socket.authorized ? (socket.getPeerX509Certificate() ?? null) : null;
     try {
       return await this.#dependencies.answer(request, caller);

@@ -36,8 +36,8 @@ export function encodeToken(token: JoinToken): string {
 }
 
 /** Ignores white space, which a terminal or a mail program may have added. */
-export function decodeToken(pasted: string): JoinToken {
-  const text = pasted.replace(/\s/g, '');
+export function decodeToken(pastedToken: string): JoinToken {
+  const text = pastedToken.replace(/\s/g, '');
   if (!text.startsWith(TOKEN_PREFIX))
     throw invalidTokenError(`it does not begin with "${TOKEN_PREFIX}"`);
   const body = Buffer.from(text.slice(TOKEN_PREFIX.length), 'base64url').subarray(
@@ -45,11 +45,11 @@ export function decodeToken(pasted: string): JoinToken {
     -CHECKSUM_BYTES,
   );
   const secretEnd = PIN_BYTES + SECRET_BYTES;
-  const [first, second, third] = body.subarray(secretEnd).toString().split(' ');
+  const [first, second, addressText] = body.subarray(secretEnd).toString().split(' ');
   const [host, issuer, issuerAddress] = [
     nodeId.read(first),
     nodeId.read(second),
-    address.read(third),
+    address.read(addressText),
   ];
   if (host !== null && issuer !== null && issuerAddress !== null) {
     const [pin, secret] = [

@@ -72,7 +72,7 @@ export interface WanStats {
 
 const countSchema = z.number().int().nonnegative();
 
-const directionSchema: z.ZodType<WanDirectionStats> = z.object({
+const directionStatsSchema: z.ZodType<WanDirectionStats> = z.object({
   packets: countSchema,
   bytes: countSchema,
   deliveredPackets: countSchema,
@@ -93,19 +93,19 @@ const directionSchema: z.ZodType<WanDirectionStats> = z.object({
 
 const hostSchema = z.object({ namespace: z.string(), address: z.string() });
 
-const programMessageSchema = z.discriminatedUnion('type', [
+const emulatorMessageSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('ready'), a: hostSchema, b: hostSchema, realtime: z.boolean() }),
   z.object({ type: z.literal('ok') }),
   z.object({
     type: z.literal('stats'),
-    ab: directionSchema,
-    ba: directionSchema,
+    ab: directionStatsSchema,
+    ba: directionStatsSchema,
     cpuSeconds: z.number(),
   }),
   z.object({ type: z.literal('error'), message: z.string() }),
 ]);
 
-type ProgramMessage = z.infer<typeof programMessageSchema>;
+type EmulatorMessage = z.infer<typeof emulatorMessageSchema>;
 
 const LINK_EMULATOR_PATH = join(checkout, 'build/lab/wan-link');
 const PREREQUISITES_HINT =
@@ -116,7 +116,7 @@ export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> 
   const program = new LinkEmulatorProcess([`seed=${seed}`, ...shapeArguments(shape)]);
   const ready = await program.next();
   if (ready.type !== 'ready') throw unexpectedReplyError(ready);
-  const ask = async (command: string): Promise<ProgramMessage> => {
+  const ask = async (command: string): Promise<EmulatorMessage> => {
     const reply = await program.ask(command);
     if (reply.type === 'error') throw new DwcpError('ERR_DWCP_USAGE', reply.message);
     return reply;
@@ -158,13 +158,13 @@ function shapeArguments(shape: Partial<WanShape>): string[] {
   return Object.entries(shape).map(([key, value]) => `${key}=${Number(value)}`);
 }
 
-function unexpectedReplyError(reply: ProgramMessage): DwcpError {
+function unexpectedReplyError(reply: EmulatorMessage): DwcpError {
   const message = reply.type === 'error' ? reply.message : `unexpected answer "${reply.type}"`;
   return new DwcpError('ERR_DWCP_PROTOCOL', `wan-link: ${message}`);
 }
 
 interface ReplyWaiter {
-  readonly resolve: (reply: ProgramMessage) => void;
+  readonly resolve: (reply: EmulatorMessage) => void;
   readonly reject: (error: DwcpError) => void;
 }
 
@@ -200,12 +200,12 @@ class LinkEmulatorProcess {
     });
   }
 
-  ask(command: string): Promise<ProgramMessage> {
+  ask(command: string): Promise<EmulatorMessage> {
     this.#process.stdin.write(`${command}\n`);
     return this.next();
   }
 
-  next(): Promise<ProgramMessage> {
+  next(): Promise<EmulatorMessage> {
     if (this.#hasEnded) return Promise.reject(this.#exitError('it ended'));
     return new Promise((resolve, reject) => this.#replyWaiters.push({ resolve, reject }));
   }
@@ -218,7 +218,7 @@ class LinkEmulatorProcess {
   #answer(line: string): void {
     const waiter = this.#replyWaiters.shift();
     try {
-      waiter?.resolve(programMessageSchema.parse(JSON.parse(line)));
+      waiter?.resolve(emulatorMessageSchema.parse(JSON.parse(line)));
     } catch (cause) {
       waiter?.reject(new DwcpError('ERR_DWCP_PROTOCOL', `wan-link said: ${line}`, { cause }));
     }

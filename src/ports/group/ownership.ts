@@ -65,7 +65,7 @@ export interface RunAttestations {
  * The text in `problem` when every voter has been PBFT primary and no request was executed. An
  * alert matches on this text.
  */
-export const GROUP_IS_STUCK = 'the group is stuck';
+export const CLUSTER_STUCK_TEXT = 'the group is stuck';
 
 /** This host's view of the cluster's leader and replicated log. */
 export interface GroupView {

@@ -3,7 +3,7 @@ import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { CallOptions } from '../../util/open-calls.ts';
 import type { BulkLink } from '../transport.ts';
 
-export const STATE_LIMITS = {
+export const SHARED_STATE_LIMITS = {
   /** The size of a chunk before compression. */
   chunkBytes: 1_048_576,
   chunks: 128,

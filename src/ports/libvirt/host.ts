@@ -20,7 +20,7 @@ import type { XmlElement } from './xml.ts';
 /** A domain's QEMU, as far as libvirtd lets the agent reach it. */
 export type DomainQemu = Omit<
   QemuProcess,
-  'storage' | 'giveConnection' | 'lastOutput' | 'pauseCause' | 'recordPauseCause'
+  'storage' | 'giveConnection' | 'logTail' | 'pauseCause' | 'recordPauseCause'
 >;
 
 export interface DomainHost {
@@ -121,7 +121,7 @@ export interface IncomingDomainRecord {
 export interface DomainRecords {
   all(): readonly DomainRecord[];
   /** The notes that `all` could not read, each once: when it is readable, unless it was replaced. */
-  takeMissedRecords(): readonly DomainRecord[];
+  takeNewlyReadableRecords(): readonly DomainRecord[];
   read(name: string): DomainRecord | null;
   /** Why a note that exists cannot be read, or null. */
   readErrorOf(name: string): DwcpError | null;
@@ -169,5 +169,5 @@ export interface DomainStreams {
   /** As `DestinationSlot.openFeeder`. */
   openFeeder(options: FeederOptions, pid: number): Feeder;
   /** Digests of a destination QEMU's own memory. */
-  openArrivedDigests(pid: number, options: IncomingOptions): RamDigests;
+  openDestinationDigests(pid: number, options: IncomingOptions): RamDigests;
 }

@@ -12,7 +12,7 @@ export interface SharedRam {
 }
 
 /** Carries the device state of a QEMU that leaves its shared RAM out of its stream. */
-export interface DeviceCarrier extends Carrier {
+export interface DeviceStateCarrier extends Carrier {
   /** Lets the device state go, which is held back from `onPaused` on. */
   release(): void;
 }
@@ -22,12 +22,12 @@ export interface DomainRam {
   /** Null if the QEMU has no shared RAM, or is gone. Asks neither QEMU nor libvirt. */
   find(pid: number): SharedRam | null;
   /** Says why the RAM that `find` found cannot be copied directly. Null if it can. */
-  findDirectObstacle(
+  findDirectPathObstacle(
     process: Pick<QemuProcess, 'reference' | 'execute'>,
     done: Completion<string | null>,
   ): void;
   /** Maps a source's RAM, and starts to track QEMU's writes to it. Throws when it cannot. */
-  track(pid: number): Omit<TrackedRam, 'checkSharedRamExcluded'>;
+  trackWrites(pid: number): Omit<TrackedRam, 'checkSharedRamExcluded'>;
   /** See `Guest.lastScanMs`. */
   lastScanMs?(pid: number): number;
   /** Maps a destination's RAM. Throws when it cannot. */
@@ -36,7 +36,7 @@ export interface DomainRam {
    * `onPaused` is called once QEMU has paused the VM and drained its disks. Throws if the link is
    * closed.
    */
-  openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier;
+  openDeviceStateCarrier(options: CarrierOptions, onPaused: () => void): DeviceStateCarrier;
   /** Whether KSM has merged pages of this QEMU. */
   hasKsmMergedPages(pid: number): boolean;
   /** Keeps other processes of QEMU's user from opening its RAM files. Throws when it cannot. */

@@ -23,15 +23,15 @@ import type { DescribedLaunch } from '../vmm/source-disks.ts';
  * QEMU's migration settings from before dwcp changed them, kept so that they can be restored.
  * `unknown` means that an agent of an earlier release changed them without saving them.
  */
-export type SavedSettings = MigrationSettings | 'unknown';
+export type SavedMigrationSettings = MigrationSettings | 'unknown';
 
 /** The VM's run directory, which outlives the agent. A write throws when the disk is full. */
 export interface GuestFiles {
   /** Returns an unused path for the socket to which QEMU will write its migration stream. */
-  streamSocket(transferId: number): string;
-  savedSettings(): SavedSettings | null;
-  saveSettings(settings: MigrationSettings): void;
-  forgetSettings(): void;
+  newStreamSocketPath(transferId: number): string;
+  savedMigrationSettings(): SavedMigrationSettings | null;
+  saveMigrationSettings(settings: MigrationSettings): void;
+  forgetMigrationSettings(): void;
   /** Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its images. */
   placeFiles(): void;
   /** Makes this QEMU's TPM state the one that the VM's next start uses. Absent in simulations. */
@@ -44,7 +44,7 @@ export interface GuestFiles {
 export interface QemuInspector {
   /** Reads what the VM requires of a host, and reuses the parts of `knownNeeds` that cannot change. */
   readNeeds(knownNeeds: GuestNeeds, done: Completion<GuestNeeds>): void;
-  probeRam(done: Completion<RamProbe>): void;
+  probeRam(done: Completion<RamProbeResult>): void;
   /** Begins slow reads whose results `describeLaunch` will find cached. Absent in simulations. */
   prefetchLaunchData?(): void;
   describeLaunch(options: MigrationRequestOptions, done: Completion<DescribedLaunch>): void;
@@ -53,10 +53,10 @@ export interface QemuInspector {
   /** Fails when the VM differs from the one that `launch` describes. */
   checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void;
   commandLine(): readonly string[];
-  imagePlaces(): ImagePathContext;
+  imagePathContext(): ImagePathContext;
 }
 
-export interface RamProbe {
+export interface RamProbeResult {
   /** Why dwcp cannot copy the VM's RAM itself, with the remedy if there is one. Null if it can. */
   readonly obstacle: string | null;
   /**

@@ -66,14 +66,14 @@ export interface DestinationSlot {
    * True if the VM's RAM survives the death of the destination QEMU, so that a replacement QEMU
    * finds the pages received so far.
    */
-  readonly keepsRam: boolean;
+  readonly keepsRamOnQemuExit: boolean;
   /**
    * `mapRam` works before `launch`, QEMU leaves the RAM alone while it starts, and the source can
    * wait for that start.
    */
-  readonly mayFillBeforeLaunch: boolean;
+  readonly mayFillRamBeforeLaunch: boolean;
   /** The RAM was taken over from the QEMU of an earlier attempt at this migration. */
-  readonly hasFormerRam: boolean;
+  readonly hasRamFromEarlierAttempt: boolean;
   /**
    * Starts a paused QEMU that waits for a migration (`-S -incoming defer`), and records that dwcp
    * paused it. Checks that it matches the source VM, and saves its migration settings to restore

@@ -3,9 +3,9 @@
  * users agree on its length themselves. No callback runs inside a call, or after `close`.
  */
 import type { DwcpError } from '../../util/errors.ts';
-import type { TransferName } from './transfers.ts';
+import type { TransferIdentity } from './transfers.ts';
 
-export interface PipeOptions extends TransferName {
+export interface PipeOptions extends TransferIdentity {
   /** The most bytes that the writer keeps unacknowledged, and that the reader keeps unread. */
   readonly windowBytes: number;
   /** A writer gets `ERR_DWCP_PROTOCOL` if the reader has closed its end. */

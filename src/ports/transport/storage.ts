@@ -2,7 +2,7 @@
  * References to disks that both hosts can read: a memory page that equals a block of such a disk is
  * read by the receiver instead of being sent. No call here waits for the storage, or fails with it.
  */
-import type { TransferName } from './transfers.ts';
+import type { TransferIdentity } from './transfers.ts';
 
 /** For each disk file, the key in hex with which both hosts hash its blocks. */
 export type DiskSecrets = Readonly<Record<string, string>>;
@@ -12,13 +12,13 @@ export interface SharedStorage {
    * At the receiver: draws a key for each file. References to them wait for `allow`. A page that is
    * not read within `timeoutMs` is asked for in full.
    */
-  offer(transfer: TransferName, files: readonly string[], timeoutMs: number): StorageOffer;
+  offer(transfer: TransferIdentity, files: readonly string[], timeoutMs: number): StorageOffer;
   /**
    * At the sender, before the first page: lets the first round refer to these files while it pays.
    * They are opened only then, and at most `indexBytesMax` are read. Returns an idempotent function
    * that ends this.
    */
-  use(transfer: TransferName, secrets: DiskSecrets, indexBytesMax: number): () => void;
+  use(transfer: TransferIdentity, secrets: DiskSecrets, indexBytesMax: number): () => void;
 }
 
 export interface StorageOffer {

@@ -9,12 +9,12 @@ import type { TransferProfile } from '../transfer-profile.ts';
  * Identifies a transfer. Each of its chunks is named by these fields and a sequence number.
  * `transferId` is a safe integer, unique per pair of hosts.
  */
-export interface TransferName {
+export interface TransferIdentity {
   readonly transferId: number;
   readonly epoch: number;
 }
 
-export interface PageSendOptions extends TransferName {
+export interface PageSendOptions extends TransferIdentity {
   readonly region: Region;
   /**
    * Allows pages to be sent straight from the region, without a copy. RDMA pins the pages in
@@ -55,14 +55,14 @@ export interface PageClasses {
 }
 
 /** What references to disks that both hosts can read have read from them. Absent means 0. */
-export interface StorageReads {
+export interface SharedDiskReadCounters {
   /** The bytes that the sender read to index the disks. */
   readonly indexedBytes?: number;
   /** The memory that the receiver reads from the disks. Refused pages do not count. */
   readonly referencedBytes?: number;
 }
 
-export interface PageSendCounters extends PageClasses, StorageReads {
+export interface PageSendCounters extends PageClasses, SharedDiskReadCounters {
   /** The bytes of all non-zero pages before encoding. */
   readonly rawBytes: number;
   readonly wireBytes: number;
@@ -77,7 +77,7 @@ export type SendEvent =
   | { readonly type: 'batchAcked'; readonly counters: PageSendCounters }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
-export interface PageReceiveOptions extends TransferName {
+export interface PageReceiveOptions extends TransferIdentity {
   readonly region: Region;
   /**
    * Allows pages to be written straight into the region, and checked there. No page may be read
@@ -135,7 +135,7 @@ export type ReceiveEvent = { readonly type: 'failed'; readonly error: DwcpError 
  */
 export type LocalEndpoint = string | number;
 
-export interface ByteSendOptions extends TransferName {
+export interface ByteSendOptions extends TransferIdentity {
   /** If this is a path, the sender listens on it and accepts exactly one connection. */
   readonly listenPath: LocalEndpoint;
   readonly windowBytes: number;
@@ -154,7 +154,7 @@ export type ByteSendEvent =
   | { readonly type: 'drained' }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
-export interface ByteReceiveOptions extends TransferName {
+export interface ByteReceiveOptions extends TransferIdentity {
   /** If this is a path, the receiver connects to it. Bytes are written in order. */
   readonly connectPath: LocalEndpoint;
   readonly windowBytes: number;

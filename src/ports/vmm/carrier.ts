@@ -1,11 +1,16 @@
 /** Carries QEMU's migration stream to the other host. */
 import type { DwcpError } from '../../util/errors.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
-import type { BulkLink, PageClasses, StorageReads, TransferName } from '../transport.ts';
+import type {
+  BulkLink,
+  PageClasses,
+  SharedDiskReadCounters,
+  TransferIdentity,
+} from '../transport.ts';
 
 export interface CarrierCounters {
   /** Page counts by encoding. Null when the stream passes through unparsed. */
-  readonly pages: (PageClasses & StorageReads & { readonly rawBytes: number }) | null;
+  readonly pages: (PageClasses & SharedDiskReadCounters & { readonly rawBytes: number }) | null;
   readonly wireBytes: number;
   readonly ackedBytes: number;
   /** Bytes that were read from QEMU but have not reached the other host yet. */
@@ -23,7 +28,7 @@ export interface Carrier {
   close(): void;
 }
 
-export interface CarrierOptions extends TransferName {
+export interface CarrierOptions extends TransferIdentity {
   readonly link: BulkLink;
   /** The path of the Unix socket to which QEMU will write its migration stream. */
   readonly listenPath: string;

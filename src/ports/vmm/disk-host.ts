@@ -14,7 +14,8 @@ import type { CopiedDisk, OutgoingDisk } from './disk-parameters.ts';
  * Identifies one disk's transfer between two hosts. The disk's blocks travel to the destination
  * under this id, and the hashes of the blocks that the destination already has travel back.
  */
-export interface Lane extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'profile'> {
+export interface DiskTransferOptions
+  extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'profile'> {
   readonly link: BulkLink;
   readonly digestKey: DigestKey;
 }
@@ -31,7 +32,7 @@ export interface Closable {
 export interface DiskHost extends ImageStore {
   readonly volumes: VolumeHost;
   /** Opens a disk for sending. Its blocks are read from QEMU's NBD server at `socketPath`. */
-  openReader(disk: OutgoingDisk, lane: Lane, socketPath: string): DiskReader;
+  openReader(disk: OutgoingDisk, lane: DiskTransferOptions, socketPath: string): DiskReader;
   /**
    * Opens a disk image of the frozen source VM, to compute digests for comparison with the copy.
    */
@@ -46,19 +47,19 @@ export interface DiskHost extends ImageStore {
    * Tells the destination that the source is ready to receive the hashes of its existing blocks.
    * The destination must wait for this, because a transfer fails if its receiver is not open yet.
    */
-  sendReadySignal(lane: Lane, done: Completion<void>): Closable;
-  awaitReadySignal(lane: Lane, done: Completion<void>): Closable;
+  sendReadySignal(lane: DiskTransferOptions, done: Completion<void>): Closable;
+  awaitReadySignal(lane: DiskTransferOptions, done: Completion<void>): Closable;
 }
 
 /** What the kernel reports about the disks of one QEMU process. */
 export interface ProcessDisks {
   /** The socket of dwcp's NBD server. QEMU removes it when the server stops. */
   readonly socketPath: string;
-  hasSocket(): boolean;
+  hasNbdSocket(): boolean;
   openFiles(): readonly string[];
 }
 
-export type WantedBlocks =
+export type BlockSelection =
   /**
    * Sends the blocks that differ from the destination's hashes, or without hashes, all non-zero
    * blocks.
@@ -77,7 +78,7 @@ export interface DiskReader extends Closable {
   /** The total number of disk pages that this reader has sent. */
   readonly sentPages: number;
   /** The bytes that the current read has scanned. 0 between reads. */
-  readonly seenBytes: number;
+  readonly scannedBytes: number;
   /**
    * Completes when the hashes of the destination's existing blocks have all arrived. Call it only
    * if the destination announced them with `isSurveyed`.
@@ -88,7 +89,7 @@ export interface DiskReader extends Closable {
    * destination uses its own copy of a read-only medium, such as an ISO, and a block of that copy
    * differs.
    */
-  read(exportName: string, wantedBlocks: WantedBlocks, done: Completion<void>): void;
+  read(exportName: string, wantedBlocks: BlockSelection, done: Completion<void>): void;
   /** Completes when the destination has written every queued block. */
   awaitWritten(done: Completion<void>): void;
   /** The transfer's counters. The wire bytes include the block hashes that the destination sent. */
@@ -117,7 +118,7 @@ export interface DiskWriter {
   /** The key, in hex, with which the image's existing blocks are hashed for the source. */
   readonly secret: string;
   /** Starts writing the blocks that arrive from the source to the image. */
-  receive(lane: Lane, onFailure: (error: DwcpError) => void): void;
+  receive(lane: DiskTransferOptions, onFailure: (error: DwcpError) => void): void;
   /**
    * Reads the whole image to compute its digests, and sends the hashes of its blocks to the source,
    * which can then skip equal blocks. If `hasHashes` is false, only an end marker is sent.

@@ -25,7 +25,7 @@ export interface Feeder {
    * Prepares to read the stream from a dedicated connection instead, if the source sends it that
    * way. Returns the function that takes the connection, or null if this host cannot do that.
    */
-  allowConnection?(): ((connection: DedicatedConnection) => void) | null;
+  allowDedicatedConnection?(): ((connection: DedicatedConnection) => void) | null;
   /** Sends the destination QEMU's replies (its return path) to the source. */
   sendToSource(bytes: Uint8Array): void;
   /** Directs the stream to a replacement QEMU. Throws if none listens, or the stream has begun. */

@@ -33,15 +33,15 @@ export type HostNeed =
   | { readonly kind: 'user'; readonly name: string };
 
 /** The emulator, architecture, machine type and accelerator of a domain. Null is libvirt's default. */
-export type Platform = readonly (string | null)[];
+export type DomainPlatform = readonly (string | null)[];
 
 /** What libvirt provides. */
 export type LibvirtNeed =
   | { readonly kind: 'network' | 'pool' | 'filter' | 'securityModel'; readonly name: string }
   /** `name` is a UUID if `usage` is null. */
   | { readonly kind: 'secret'; readonly name: string; readonly usage: string | null }
-  | { readonly kind: 'machine'; readonly platform: Platform }
-  | { readonly kind: 'cpu'; readonly platform: Platform; readonly xml: string };
+  | { readonly kind: 'machine'; readonly platform: DomainPlatform }
+  | { readonly kind: 'cpu'; readonly platform: DomainPlatform; readonly xml: string };
 
 export type Need = HostNeed | LibvirtNeed;
 

@@ -89,7 +89,7 @@ export interface QemuProcess {
    */
   detach(): void;
   /** The end of QEMU's log, for error messages. Empty when QEMU has printed nothing. */
-  lastOutput(): string;
+  logTail(): string;
   /** Returns who paused the VM, as recorded by `recordPauseCause`, or `stopped` without a record. */
   pauseCause(): PauseCause;
   /** Records on disk who controls whether the VM runs. Throws if that cannot be written. */

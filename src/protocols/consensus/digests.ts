@@ -49,7 +49,7 @@ export class DigestComparison {
     this.#outvotedAt = outvotedAt;
   }
 
-  get latest(): StateDigest | null {
+  get latestOwnDigest(): StateDigest | null {
     return this.#recentDigestsByHost.get(this.#self)?.[0] ?? null;
   }
 
@@ -69,21 +69,21 @@ export class DigestComparison {
     );
     const peers = input.type === 'computed' ? [...this.#recentDigestsByHost.keys()] : [host];
     return [
-      ...peers.flatMap((peer) => this.#compare(peer)),
+      ...peers.flatMap((peer) => this.#compareWithPeer(peer)),
       ...this.#compareWithMajority(input.voters),
     ];
   }
 
   /** Forgets hosts that left the cluster. */
-  keepOnly(isHost: (host: string) => boolean): void {
+  retainHosts(isClusterMember: (host: string) => boolean): void {
     for (const host of this.#recentDigestsByHost.keys()) {
-      if (host === this.#self || isHost(host)) continue;
+      if (host === this.#self || isClusterMember(host)) continue;
       this.#recentDigestsByHost.delete(host);
       this.#disagreeingHosts.delete(host);
     }
   }
 
-  #compare(peer: string): readonly DigestEffect[] {
+  #compareWithPeer(peer: string): readonly DigestEffect[] {
     const ownDigest = this.#ownDigests.find((each) => this.#digestOf(peer, each) !== null);
     if (ownDigest === undefined) return [];
     if (this.#digestOf(peer, ownDigest) === ownDigest.digest) {

@@ -94,27 +94,32 @@ export function areDifferentClusters(a: IntroducedHost, b: IntroducedHost): bool
   return a.starts.some((start) => {
     const other = knownStartOf(b, start.host);
     const isSameReplicaIdentity = other?.number === start.number && other.era === start.era;
-    return isSameReplicaIdentity && isOtherDirectory(other, directoryIdOf(start.nonce));
+    return isSameReplicaIdentity && isStartOnOtherDirectory(other, directoryIdOf(start.nonce));
   });
 }
 
 /**
- * Whether `host` belongs to a different cluster than `ahead`, which knows its cluster's identity
- * while `host` may not. In the same cluster, `ahead` would have the longer log and so would know
- * the data directory that `host` uses. If it knows another directory, the two logs differ.
+ * Whether `host` belongs to a different cluster than `hostWithLongerLog`, which knows its cluster's
+ * identity while `host` may not. In the same cluster, `hostWithLongerLog` would have the longer log
+ * and so would know the data directory that `host` uses. If it knows another directory, the two
+ * logs differ.
  */
-function isInOtherCluster(host: IntroducedHost, ahead: Introduction): boolean {
+function isInOtherCluster(host: IntroducedHost, hostWithLongerLog: Introduction): boolean {
   const isDirectoryLogged =
     directoryIdOf(knownStartOf(host, host.host)?.nonce ?? '') === host.directoryId;
-  const known = knownStartOf(ahead, host.host);
-  return ahead.identity !== null && isDirectoryLogged && isOtherDirectory(known, host.directoryId);
+  const known = knownStartOf(hostWithLongerLog, host.host);
+  return (
+    hostWithLongerLog.identity !== null &&
+    isDirectoryLogged &&
+    isStartOnOtherDirectory(known, host.directoryId)
+  );
 }
 
 /**
  * Whether an agent start happened on a data directory other than `directoryId`. False if either id
  * is unknown, as for a start recorded by an older release.
  */
-export function isOtherDirectory(
+export function isStartOnOtherDirectory(
   start: KnownAgentStart | null,
   directoryId: string | null,
 ): boolean {

@@ -29,7 +29,7 @@ export class Reputation {
     this.#quarantineScore = quarantineScore;
   }
 
-  suspect(host: string, reason: string, nowUs: number): void {
+  recordSuspicion(host: string, reason: string, nowUs: number): void {
     const lastSuspicion = this.#suspicions.get(host);
     if (lastSuspicion !== undefined && nowUs - lastSuspicion.atUs < SUSPICION_MERGE_WINDOW_US)
       return;
@@ -40,7 +40,7 @@ export class Reputation {
     });
   }
 
-  convict(host: string, offence: string): void {
+  recordProvenOffence(host: string, offence: string): void {
     this.#provenOffenceByHost.set(host, offence);
   }
 

@@ -9,10 +9,10 @@
  */
 import type { EngineName } from '../../ports/ownership/types.ts';
 import { directoryIdOf } from '../ownership/upgrade.ts';
-import { isOtherDirectory, type KnownAgentStart } from './introduction.ts';
+import { isStartOnOtherDirectory, type KnownAgentStart } from './introduction.ts';
 import { weakQuorumOf } from './quorum.ts';
 
-export interface PastStart {
+export interface PastAgentStart {
   readonly bootCount: number;
   readonly nonce: string;
 }
@@ -21,7 +21,7 @@ export interface OwnStartRecord {
   readonly directoryId: string;
   readonly bootCount: number;
   /** The most recent starts on this data directory, including the current one. */
-  readonly history: readonly PastStart[];
+  readonly history: readonly PastAgentStart[];
 }
 
 /**
@@ -81,7 +81,7 @@ export function decideStartVerdict(
  * count in the log. So each start's random nonce is compared too.
  */
 function isStartMissingFromDisk(start: KnownAgentStart, ownStart: OwnStartRecord): boolean {
-  if (start.bootCount > ownStart.bootCount || isOtherDirectory(start, ownStart.directoryId))
+  if (start.bootCount > ownStart.bootCount || isStartOnOtherDirectory(start, ownStart.directoryId))
     return true;
   return ownStart.history.some(
     ({ bootCount, nonce }) => bootCount === start.bootCount && nonce !== start.nonce,

@@ -8,7 +8,7 @@
  * need it in order to apply the last entry. Any message may be lost.
  */
 import { dwcp } from '#wire';
-import { isEqual } from '../../util/equal-bytes.ts';
+import { areBytesEqual } from '../../util/equal-bytes.ts';
 import {
   certificateFromWire,
   certificateToWire,
@@ -34,7 +34,7 @@ export interface InheritedState {
   readonly state: Uint8Array;
 }
 
-export interface SuccessionOptions {
+export interface EraSuccessionOptions {
   readonly self: string;
   readonly eraConfiguration: EraConfiguration;
   readonly inheritedState: InheritedState;
@@ -42,7 +42,7 @@ export interface SuccessionOptions {
   readonly digest: (bytes: Uint8Array) => string;
 }
 
-export type SuccessionInput =
+export type EraSuccessionInput =
   /** This host has applied the entry that ends the current log, and `state` is the final state. */
   | { readonly type: 'ended'; readonly handOver: HandOver; readonly state: Uint8Array }
   /** An operator begins the next era from `state`, without a quorum. */
@@ -51,7 +51,7 @@ export type SuccessionInput =
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
   | { readonly type: 'timer' };
 
-export type SuccessionEffect =
+export type EraSuccessionEffect =
   | { readonly type: 'send'; readonly peer: string; readonly message: dwcp.IEraMessage }
   | { readonly type: 'setTimer'; readonly atUs: number }
   /** Start the next log from `inheritedState`. This is the last effect: all later input is ignored. */
@@ -85,19 +85,19 @@ const CHAIN_CERTIFICATES_MAX = 16;
 /** The size limit of the encoded certificate chain, which must fit in one network frame. */
 const CHAIN_BYTES_MAX = 512 << 10;
 
-export class Succession {
-  readonly #options: SuccessionOptions;
+export class EraSuccession {
+  readonly #options: EraSuccessionOptions;
   readonly #peers = new Map<string, PeerEraState>();
   #endedEra: { readonly certificate: EraCertificate; readonly state: Uint8Array } | null = null;
   #hasEnteredNextEra = false;
   #isTimerSet = false;
-  #effects: SuccessionEffect[] = [];
+  #effects: EraSuccessionEffect[] = [];
 
-  constructor(options: SuccessionOptions) {
+  constructor(options: EraSuccessionOptions) {
     this.#options = options;
   }
 
-  step(input: SuccessionInput & { readonly nowUs: number }): readonly SuccessionEffect[] {
+  step(input: EraSuccessionInput & { readonly nowUs: number }): readonly EraSuccessionEffect[] {
     if (this.#hasEnteredNextEra) return [];
     this.#effects = [];
     this.#handleInput(input);
@@ -115,7 +115,7 @@ export class Succession {
     return this.#effects;
   }
 
-  #handleInput(input: SuccessionInput): void {
+  #handleInput(input: EraSuccessionInput): void {
     switch (input.type) {
       case 'ended':
         this.#endedEra = {
@@ -123,7 +123,7 @@ export class Succession {
           state: input.state,
         };
         this.#resendToAllPeers();
-        return this.#countCertificates();
+        return this.#enterNextEraOnQuorum();
       case 'forced':
         return this.#enterNextEra(
           [signHandOver(input.handOver, this.#options.signer)],
@@ -183,17 +183,17 @@ export class Succession {
       return;
     if (!this.#options.signer.isValidSignature(certificate.statement, signature)) return;
     peer.certificate = { ...certificate, signatures: [signature] };
-    this.#countCertificates();
+    this.#enterNextEraOnQuorum();
   }
 
-  #countCertificates(): void {
+  #enterNextEraOnQuorum(): void {
     if (this.#endedEra === null) return;
     const { certificate: ownCertificate, state } = this.#endedEra;
     const { signers } = ownCertificate.handOver;
     const signatures = signers.flatMap((peerName) => {
       const certificate =
         peerName === this.#options.self ? ownCertificate : this.#peers.get(peerName)?.certificate;
-      return certificate && isEqual(certificate.statement, ownCertificate.statement)
+      return certificate && areBytesEqual(certificate.statement, ownCertificate.statement)
         ? certificate.signatures
         : [];
     });
@@ -224,8 +224,8 @@ export class Succession {
     if (peer.download === null || !data || data.length > STATE_CHUNK_BYTES) return;
     const { chain, handOver, chunks } = peer.download;
     if ((offset ?? 0) !== chunks.length * STATE_CHUNK_BYTES) return;
-    const fetch = chunks.push(data) * STATE_CHUNK_BYTES;
-    if (fetch < handOver.stateBytes) return this.#send(peerName, { fetch });
+    const nextOffset = chunks.push(data) * STATE_CHUNK_BYTES;
+    if (nextOffset < handOver.stateBytes) return this.#send(peerName, { fetch: nextOffset });
     peer.download = null;
     const state = concatBytes(chunks);
     if (this.#options.digest(state) === handOver.digest) this.#enterNextEra(chain, state);

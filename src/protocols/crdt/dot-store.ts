@@ -29,11 +29,11 @@ export class DotStore {
   }
 
   write(path: readonly string[], content: EntryContent, replacedEntries: readonly Entry[]): Delta {
-    return this.#change([{ ...content, path, dot: this.nextDot }], replacedEntries);
+    return this.#applyLocalChange([{ ...content, path, dot: this.nextDot }], replacedEntries);
   }
 
   remove(entries: readonly Entry[]): Delta {
-    return this.#change([], entries);
+    return this.#applyLocalChange([], entries);
   }
 
   merge(delta: Delta): boolean {
@@ -54,7 +54,7 @@ export class DotStore {
     return { entries: this.under([]), seen: this.#seenDots.ranges() };
   }
 
-  #change(entries: readonly Entry[], replacedEntries: readonly Entry[]): Delta {
+  #applyLocalChange(entries: readonly Entry[], replacedEntries: readonly Entry[]): Delta {
     const seenContext = new CausalContext(
       [...entries, ...replacedEntries].map(({ dot: [id, count] }) => [id, count, count]),
     );
@@ -67,8 +67,8 @@ export class DotStore {
    * The CRDT join. A write that only one side holds survives, unless the other has seen and removed
    * it.
    */
-  #join({ entries, seen: seenContext }: Delta): boolean {
-    const remoteContext = new CausalContext(seenContext);
+  #join({ entries, seen: seenRanges }: Delta): boolean {
+    const remoteContext = new CausalContext(seenRanges);
     const remoteEntries = new Map(entries.map((entry) => [entry.dot.join(), entry]));
     const removed = [...this.#entries].filter(
       ({ dot }) => remoteContext.has(dot) && !remoteEntries.has(dot.join()),
@@ -76,7 +76,7 @@ export class DotStore {
     const added = [...remoteEntries.values()].filter(({ dot }) => !this.#seenDots.has(dot));
     for (const entry of removed) this.#entries.delete(entry);
     for (const entry of added) this.#entries.add(entry);
-    for (const range of seenContext) this.#seenDots.add(range);
+    for (const range of seenRanges) this.#seenDots.add(range);
     return removed.length + added.length > 0;
   }
 }

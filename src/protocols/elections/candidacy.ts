@@ -93,7 +93,7 @@ export class Candidacy {
   }
 
   /** When the next `check` is due, if nothing else happens. */
-  get wakeUs(): number | null {
+  get wakeAtUs(): number | null {
     return this.#wakeAtUs;
   }
 

@@ -27,7 +27,7 @@ export class ConfidenceEstimator {
    * samples.
    */
   interval(forecast: number): Interval | null {
-    const logHalfWidth = this.#width();
+    const logHalfWidth = this.#logHalfWidth();
     return logHalfWidth === null
       ? null
       : { low: forecast * Math.exp(-logHalfWidth), high: forecast * Math.exp(logHalfWidth) };
@@ -36,7 +36,7 @@ export class ConfidenceEstimator {
   /** Records the outcome of a forecast. */
   recordOutcome(forecast: number, actual: number): void {
     const logError = Math.abs(Math.log(actual / forecast));
-    const logHalfWidth = this.#width();
+    const logHalfWidth = this.#logHalfWidth();
     if (logHalfWidth !== null)
       this.#adaptedMissRate +=
         LEARNING_RATE * (this.#targetMissRate - (logError > logHalfWidth ? 1 : 0));
@@ -53,7 +53,7 @@ export class ConfidenceEstimator {
    * The error quantile, at most the worst error seen. Null if there are too few errors to estimate
    * it.
    */
-  #width(): number | null {
+  #logHalfWidth(): number | null {
     const count = this.#sortedLogErrors.length;
     if (Math.ceil((1 - this.#targetMissRate) * (count + 1)) > count) return null;
     const rank = Math.ceil((1 - this.#adaptedMissRate) * (count + 1));

@@ -65,10 +65,10 @@ export class LinkForecaster {
     const forecasts = this.#scoredPredictors.map(
       ({ predictor }) => predictor.predictMean(HORIZON_SAMPLES) ?? value,
     );
-    const [ewma = value, ar1 = value] = forecasts;
+    const [ewmaForecast = value, ar1Forecast = value] = forecasts;
     this.#pendingForecasts.push({
       forecasts,
-      publishedForecast: ewma + this.#ar1Weight() * (ar1 - ewma),
+      publishedForecast: ewmaForecast + this.#ar1Weight() * (ar1Forecast - ewmaForecast),
     });
   }
 

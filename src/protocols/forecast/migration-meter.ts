@@ -87,7 +87,7 @@ export class MigrationMeter {
   }
 
   /** Bytes per second on the wire, or null if the migration was too small or was rate-limited. */
-  linkRate(): number | null {
+  linkBytesPerSec(): number | null {
     const { wireBytes } = this.#lastSample;
     if (wireBytes < RATE_SAMPLE_BYTES_MIN || this.#copyingUs === 0) return null;
     const rate = (wireBytes / this.#copyingUs) * 1e6;

@@ -26,14 +26,20 @@ export function findDomainChange(
   const hasSameChains =
     describedLiveXml !== null &&
     backingChains(parseXml(describedLiveXml)) === backingChains(current);
-  const comparable = (domain: XmlElement): XmlElement => {
+  const normalizeForComparison = (domain: XmlElement): XmlElement => {
     // The guest's balloon changes `currentMemory` at any time.
-    const lasting = withoutDefaultDacLabel(updateElements(domain, 'currentMemory', () => null));
+    const withoutVolatileParts = withoutDefaultDacLabel(
+      updateElements(domain, 'currentMemory', () => null),
+    );
     return hasSameChains
-      ? updateElements(lasting, 'devices/disk/backingStore', () => null)
-      : lasting;
+      ? updateElements(withoutVolatileParts, 'devices/disk/backingStore', () => null)
+      : withoutVolatileParts;
   };
-  return firstDifference(comparable(described), comparable(current), '/domain');
+  return firstDifference(
+    normalizeForComparison(described),
+    normalizeForComparison(current),
+    '/domain',
+  );
 }
 
 function withoutDefaultDacLabel(domain: XmlElement): XmlElement {
@@ -62,8 +68,8 @@ function firstDifference(one: XmlElement, other: XmlElement, path: string): stri
   const [longer, shorter] =
     one.children.length > other.children.length ? [one, other] : [other, one];
   for (const [at, child] of longer.children.entries()) {
-    const namesakes = longer.children.filter(({ name }) => name === child.name);
-    const position = namesakes.length > 1 ? `[${namesakes.indexOf(child) + 1}]` : '';
+    const sameNameSiblings = longer.children.filter(({ name }) => name === child.name);
+    const position = sameNameSiblings.length > 1 ? `[${sameNameSiblings.indexOf(child) + 1}]` : '';
     const childPath = `${path}/${child.name}${position}`;
     const counterpart = shorter.children[at];
     const difference =

@@ -47,11 +47,14 @@ function parseUpToDevices(xml: string): XmlElement | null {
 }
 
 /** The images, NVRAM and TPM state that the domain writes to. Network disks are left out. */
-export function writtenFiles({ xml, uuid }: Pick<DomainSpec, 'xml' | 'uuid'>): readonly string[] {
-  return filesWrittenBy(parseXml(xml), uuid);
+export function writableFilesOfSpec({
+  xml,
+  uuid,
+}: Pick<DomainSpec, 'xml' | 'uuid'>): readonly string[] {
+  return writableFilesOfDomain(parseXml(xml), uuid);
 }
 
-export function filesWrittenBy(root: XmlElement, uuid: string): readonly string[] {
+export function writableFilesOfDomain(root: XmlElement, uuid: string): readonly string[] {
   const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
   const nvram = findAll(root, 'os/nvram').map((each) => sourcePathOf(each) ?? each.text.trim());
   const tpm = emulatedTpms(root).map(
@@ -90,7 +93,7 @@ function sourcePathOf(device: XmlElement): string | undefined {
 }
 
 export function unsharedWritableFiles(spec: DomainSpec): readonly string[] {
-  return writtenFiles(spec).filter((file) => !isDeclaredShared(file, spec.sharedDisks));
+  return writableFilesOfSpec(spec).filter((file) => !isDeclaredShared(file, spec.sharedDisks));
 }
 
 /** A declared directory covers everything below it, so also the overlays of later snapshots. */

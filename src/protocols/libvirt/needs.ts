@@ -1,7 +1,7 @@
 /** What a domain's XML needs of the host that runs it. */
 
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import type { FileNeed, InterfaceNeed, Need, Platform } from '../../ports/vmm/needs.ts';
+import type { DomainPlatform, FileNeed, InterfaceNeed, Need } from '../../ports/vmm/needs.ts';
 import { type DomainDisk, disksOf } from './disks/domain-disks.ts';
 import {
   attributeAt,
@@ -27,16 +27,18 @@ const LIBVIRT_DIRECTORY_PATTERN = /^(?:\/var\/lib|(?:\/var)?\/run)\/libvirt\/qem
 /** QEMU derives these features from the guest's topology, so no host lists them. */
 const TOPOLOGY_FEATURES = /^(?:ht|cmp_legacy|topoext)$/;
 
-/** `arriving` is null for a domain that boots. */
+/** `incomingFacts` is null for a domain that boots. */
 export function hostNeedsOfDomain(
   domain: XmlElement,
-  arriving: IncomingDomainFacts | null,
+  incomingFacts: IncomingDomainFacts | null,
 ): readonly Need[] {
   const disks = disksOf(domain).filter(({ element }) => {
     const policy = attributeAt(element, 'source', 'startupPolicy');
-    return policy !== 'optional' && (policy !== 'requisite' || arriving === null);
+    return policy !== 'optional' && (policy !== 'requisite' || incomingFacts === null);
   });
-  const uncopiedDisks = disks.filter(({ file }) => !arriving?.copiedFiles.includes(file ?? ''));
+  const uncopiedDisks = disks.filter(
+    ({ file }) => !incomingFacts?.copiedFiles.includes(file ?? ''),
+  );
   const bootFiles = ['loader', 'kernel', 'initrd', 'dtb'].flatMap(
     (name) => textAt(domain, `os/${name}`) || [],
   );
@@ -49,7 +51,7 @@ export function hostNeedsOfDomain(
     ...findAll(domain, 'devices/graphics').flatMap(consoleNeeds),
     ...findAll(domain, 'devices/*').flatMap(characterDeviceNeeds),
     ...findAll(domain, 'seclabel').flatMap(seclabelNeeds),
-    ...machineAndCpuNeeds(domain, arriving?.cpu),
+    ...machineAndCpuNeeds(domain, incomingFacts?.cpu),
   ];
 }
 
@@ -154,14 +156,14 @@ function userOfSeclabel(label: XmlElement): string | undefined {
 function machineAndCpuNeeds(domain: XmlElement, cpu = find(domain, 'cpu')): readonly Need[] {
   const { arch, machine } = find(domain, 'os/type')?.attributes ?? {};
   const parts = [textAt(domain, 'devices/emulator'), arch, machine, domain.attributes['type']];
-  const platform: Platform = parts.map((part) => part ?? null);
+  const platform: DomainPlatform = parts.map((part) => part ?? null);
   const needs: Need[] = [{ kind: 'machine', platform }];
   if (cpu === undefined || !textAt(cpu, 'model') || cpu.attributes['check'] === 'none')
     return needs;
   const comparableCpu = updateElements(cpu, '*', (child) => {
-    const isFeature =
+    const isNonTopologyFeature =
       child.name === 'feature' && !TOPOLOGY_FEATURES.test(child.attributes['name'] ?? '');
-    return isFeature || child.name === 'model' ? child : null;
+    return isNonTopologyFeature || child.name === 'model' ? child : null;
   });
   return [...needs, { kind: 'cpu', platform, xml: formatXml(comparableCpu) }];
 }

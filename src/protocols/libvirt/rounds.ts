@@ -11,7 +11,7 @@ export type RoundsEffect =
   /** Answered with `drained` once every byte read from QEMU has reached the destination. */
   | { readonly type: 'drain' };
 
-export class DomainRounds {
+export class DomainPrecopyRounds {
   /** The latest answer to `query-migrate`. */
   info: MigrationInfo = parseMigrationInfo({});
   #previousInfo: MigrationInfo = this.info;

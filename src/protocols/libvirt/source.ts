@@ -23,7 +23,7 @@ import {
 } from '../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
 import type { MigrationInfo } from '../vmm/status.ts';
-import { DomainRounds, type RoundsEffect } from './rounds.ts';
+import { DomainPrecopyRounds, type RoundsEffect } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
 const PAUSE_POLL_INTERVAL_MS = 10;
@@ -85,11 +85,11 @@ export class DomainSource {
   readonly #vm: string;
   readonly #maxDowntimeMs: number;
   readonly #phases: Phases<Phase>;
-  readonly #rounds = new DomainRounds();
+  readonly #rounds = new DomainPrecopyRounds();
   readonly #throttle = new VcpuThrottle();
   #pendingRequest: PendingRequest | null = null;
   #wasRunning = false;
-  #hasPaused = false;
+  #isPausedByMigration = false;
   #failure: DwcpError | null = null;
 
   constructor(vm: string, maxDowntimeMs: number) {
@@ -109,7 +109,7 @@ export class DomainSource {
       case 'round':
       case 'stopAndCopy':
       case 'fence':
-        return this.#request(input.type, input.nowUs);
+        return this.#beginRequest(input.type, input.nowUs);
       case 'throttle':
         return this.#throttle.set(input.percent);
       case 'answer':
@@ -136,7 +136,7 @@ export class DomainSource {
     }
   }
 
-  #request(request: PendingRequest, nowUs: number): Effects {
+  #beginRequest(request: PendingRequest, nowUs: number): Effects {
     if (this.#failure !== null) return [requestFailed(request, this.#failure)];
     this.#pendingRequest = request;
     if (request === 'fence') return this.#enter('freezing', { type: 'freeze', tag: 'freezing' });
@@ -144,8 +144,8 @@ export class DomainSource {
     if (this.#phases.is('ready'))
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
     if (this.#phases.is('performed')) return this.#report(nowUs);
-    if (request === 'round') return this.#hasPaused ? this.#report(nowUs) : [];
-    const liftLimitEffects = this.#hasPaused
+    if (request === 'round') return this.#isPausedByMigration ? this.#report(nowUs) : [];
+    const liftLimitEffects = this.#isPausedByMigration
       ? []
       : [setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
     return [...liftLimitEffects, ...this.#throttle.lift()];
@@ -153,7 +153,11 @@ export class DomainSource {
 
   #onTimer(tag: Tag): Effects {
     if (tag === 'renewal') return this.#throttle.renew();
-    if (!this.#phases.is('performing') || this.#hasPaused || this.#pendingRequest === 'stopAndCopy')
+    if (
+      !this.#phases.is('performing') ||
+      this.#isPausedByMigration ||
+      this.#pendingRequest === 'stopAndCopy'
+    )
       return [];
     return [tag === 'watch' ? { type: 'readState', tag } : execute(tag, 'query-migrate')];
   }
@@ -168,7 +172,7 @@ export class DomainSource {
       case 'lift':
         return outcome.ok || !isPerforming ? [] : this.#fail(outcome.error);
       case 'watch':
-        return isPerforming ? this.#onWatchReply(outcome, nowUs) : [];
+        return isPerforming ? this.#onPausePollReply(outcome, nowUs) : [];
       case 'sample': {
         if (!isPerforming) return [];
         const isInRound = this.#pendingRequest === 'round';
@@ -182,9 +186,9 @@ export class DomainSource {
   }
 
   /** The session must learn of a pause early, because it then gives a broken link less time. */
-  #onWatchReply(state: Outcome<unknown>, nowUs: number): Effects {
-    this.#hasPaused = state.ok && (state.value as DomainState).pausedBy === 'migration';
-    if (!this.#hasPaused)
+  #onPausePollReply(state: Outcome<unknown>, nowUs: number): Effects {
+    this.#isPausedByMigration = state.ok && (state.value as DomainState).pausedBy === 'migration';
+    if (!this.#isPausedByMigration)
       return [{ type: 'setTimer', tag: 'watch', afterMs: PAUSE_POLL_INTERVAL_MS }];
     const report = this.#pendingRequest === 'round' ? this.#report(nowUs) : [];
     return [...this.#rounds.end(), ...this.#throttle.lift(), ...report];
@@ -214,7 +218,7 @@ export class DomainSource {
           { type: 'setTimer', tag: 'sample', afterMs: PROGRESS_POLL_INTERVAL_MS },
         ];
       case 'performing':
-        this.#hasPaused = true;
+        this.#isPausedByMigration = true;
         return [
           ...this.#throttle.lift(),
           ...this.#enter('performed', { type: 'performed' }),
@@ -234,7 +238,7 @@ export class DomainSource {
     const request = this.#pendingRequest;
     if (request === null) return [];
     this.#pendingRequest = null;
-    const report = this.#rounds.report(nowUs, this.#hasPaused);
+    const report = this.#rounds.report(nowUs, this.#isPausedByMigration);
     return [requestSucceeded(request, { ...report, staysPaused: !this.#wasRunning })];
   }
 

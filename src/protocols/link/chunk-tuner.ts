@@ -58,13 +58,13 @@ export class ChunkTuner {
     this.#trial = null;
     if (trial !== null && bytesPerSec < trial.bytesPerSec * TRIAL_GOODPUT_RATIO_MIN) {
       this.#coolDownUntilUs = input.nowUs + REVERT_COOL_DOWN_US;
-      return this.#set(trial.previousChunkBytes);
+      return this.#setChunkBytes(trial.previousChunkBytes);
     }
     if (input.nowUs < this.#coolDownUntilUs) return null;
     const targetChunkBytes = this.#estimateChunkBytes(bytesPerSec, input.streams);
     if (targetChunkBytes === this.#chunkBytes) return null;
     this.#trial = { previousChunkBytes: this.#chunkBytes, bytesPerSec };
-    return this.#set(targetChunkBytes);
+    return this.#setChunkBytes(targetChunkBytes);
   }
 
   #estimateChunkBytes(bytesPerSec: number, streams: number): number {
@@ -77,7 +77,7 @@ export class ChunkTuner {
     return Math.min(maxBytes, Math.max(minBytes, 2 ** Math.floor(Math.log2(Math.max(1, bytes)))));
   }
 
-  #set(chunkBytes: number): number {
+  #setChunkBytes(chunkBytes: number): number {
     this.#chunkBytes = chunkBytes;
     this.#samples = [];
     return chunkBytes;

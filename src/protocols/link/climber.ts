@@ -23,7 +23,7 @@ export interface StreamTunerInput {
   /** One sample per bulk stream of the link, oldest stream first. */
   readonly lanes: readonly LaneSample[];
   /** The sender always had data. If not, the sample says nothing about the network's capacity. */
-  readonly saturated: boolean;
+  readonly isSaturated: boolean;
 }
 
 export type StreamTunerEffect =
@@ -58,14 +58,14 @@ export class StreamCountTuner {
       this.#clearSamples();
       return [{ type: 'addLane', reason: `fewer than ${this.#options.streamsMin} streams` }];
     }
-    if (!input.saturated || input.elapsedUs <= 0) return [];
-    this.#record(input);
+    if (!input.isSaturated || input.elapsedUs <= 0) return [];
+    this.#recordSample(input);
     if (this.#goodputSamples.length < SAMPLES_PER_DECISION) return [];
     const goodput = median(this.#goodputSamples);
-    const dropSlowLane = this.#slowLane();
-    if (dropSlowLane !== null && lanes.length > this.#options.streamsMin) {
+    const dropLaneEffect = this.#slowLaneDropEffect();
+    if (dropLaneEffect !== null && lanes.length > this.#options.streamsMin) {
       this.#startCoolDown(input);
-      return [dropSlowLane];
+      return [dropLaneEffect];
     }
     return this.#adjustStreamCount(input, goodput);
   }
@@ -101,7 +101,7 @@ export class StreamCountTuner {
     return Array.from({ length: addCount }, () => ({ type: 'addLane', reason }));
   }
 
-  #record(input: StreamTunerInput): void {
+  #recordSample(input: StreamTunerInput): void {
     const total = input.lanes.reduce((sum, lane) => sum + lane.ackedBytes, 0);
     this.#goodputSamples = [...this.#goodputSamples, total / input.elapsedUs].slice(
       -SAMPLES_PER_DECISION,
@@ -118,17 +118,25 @@ export class StreamCountTuner {
     }
   }
 
-  #slowLane(): (StreamTunerEffect & { type: 'dropLane' }) | null {
+  #slowLaneDropEffect(): (StreamTunerEffect & { type: 'dropLane' }) | null {
     const rates = [...this.#recentRatesByLane]
       .filter(([, samples]) => samples.length === SAMPLES_PER_DECISION)
       .map(([lane, samples]) => ({ lane, rate: median(samples) }))
       .sort((a, b) => a.rate - b.rate);
-    const [worst, best] = [rates[0], rates[rates.length - 1]];
-    if (worst === undefined || best === undefined || worst.rate * SLOW_STREAM_FACTOR >= best.rate) {
+    const [slowestLane, best] = [rates[0], rates[rates.length - 1]];
+    if (
+      slowestLane === undefined ||
+      best === undefined ||
+      slowestLane.rate * SLOW_STREAM_FACTOR >= best.rate
+    ) {
       return null;
     }
-    const shareText = `${Math.round((worst.rate / best.rate) * 100)} % of the best`;
-    return { type: 'dropLane', lane: worst.lane, reason: `stream ${worst.lane} has ${shareText}` };
+    const shareText = `${Math.round((slowestLane.rate / best.rate) * 100)} % of the best`;
+    return {
+      type: 'dropLane',
+      lane: slowestLane.lane,
+      reason: `stream ${slowestLane.lane} has ${shareText}`,
+    };
   }
 
   #startCoolDown(input: StreamTunerInput): void {

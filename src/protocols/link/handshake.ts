@@ -73,7 +73,9 @@ export class LinkHandshake {
   step(input: HandshakeInput): readonly HandshakeEffect[] {
     switch (input.type) {
       case 'start':
-        return [{ type: 'send', envelope: { from: 'link', to: 'link', linkHello: this.#hello() } }];
+        return [
+          { type: 'send', envelope: { from: 'link', to: 'link', linkHello: this.#buildHello() } },
+        ];
       case 'refused':
         this.#isFinished = true;
         return [{ type: 'refused', error: refusalError(this.#options.peer, input.refusal) }];
@@ -82,7 +84,7 @@ export class LinkHandshake {
     }
   }
 
-  #hello(): dwcp.ILinkHello {
+  #buildHello(): dwcp.ILinkHello {
     const { nodeId, incarnation, features, requiredFeatures, bulkListen, keyRandom } =
       this.#options;
     return {

@@ -61,13 +61,13 @@ export class LaneMeter {
       });
     }
     const totalAckedBytes = lanes.reduce((sum, lane) => sum + lane.ackedBytes, 0);
-    const saturated = totalAckedBytes > 0 && counters.idlePulls === this.#lastIdlePulls;
+    const isSaturated = totalAckedBytes > 0 && counters.idlePulls === this.#lastIdlePulls;
     if (totalAckedBytes > 0) this.#lastTrafficUs = nowUs;
     const elapsedUs = nowUs - this.#lastSampleAtUs;
     this.#lastAckedBytesByStream = ackedBytes;
     this.#lastIdlePulls = counters.idlePulls;
     this.#lastSampleAtUs = nowUs;
-    return isConnecting ? null : { elapsedUs, lanes, saturated };
+    return isConnecting ? null : { elapsedUs, lanes, isSaturated };
   }
 
   forget(lane: number): void {

@@ -98,14 +98,15 @@ function bandwidthBounds(
   isSaturated: boolean,
 ): MeasurementBounds {
   const elapsedUs = nowUs - last.nowUs;
-  const least = (ackedBytes / elapsedUs) * 1e6;
+  const ackedBytesPerSec = (ackedBytes / elapsedUs) * 1e6;
   const busyUs = facts.busyUs - last.facts.busyUs;
   const blockedUs = facts.heldUs - last.facts.heldUs;
   const isBusy = busyUs >= BUSY_FRACTION_MIN * elapsedUs * facts.streams;
   const isBlocked = blockedUs > BLOCKED_FRACTION_MAX * busyUs;
-  const isRateLimited = limitBytesPerSec > 0 && least >= RATE_LIMITED_FRACTION * limitBytesPerSec;
+  const isRateLimited =
+    limitBytesPerSec > 0 && ackedBytesPerSec >= RATE_LIMITED_FRACTION * limitBytesPerSec;
   return {
-    lowerBound: least,
-    upperBound: isSaturated && isBusy && !isBlocked && !isRateLimited ? least : null,
+    lowerBound: ackedBytesPerSec,
+    upperBound: isSaturated && isBusy && !isBlocked && !isRateLimited ? ackedBytesPerSec : null,
   };
 }

@@ -90,7 +90,7 @@ export class ModeSwitch {
   }
 
   /** No mode change is in progress. */
-  get isSteady(): boolean {
+  get isIdle(): boolean {
     return this.#activeChange === null && this.#changeAwaitingPeer === null;
   }
 
@@ -98,7 +98,7 @@ export class ModeSwitch {
     this.#nowUs = input.nowUs;
     switch (input.type) {
       case 'begin':
-        assert(this.isSteady, 'one change at a time');
+        assert(this.isIdle, 'one change at a time');
         return this.#start({ from: this.#mode, ...input }, null);
       case 'applied':
         return this.#onStepApplied(input);

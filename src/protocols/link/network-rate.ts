@@ -26,7 +26,7 @@ export class NetworkRateEstimator {
     return this.#bytesPerSec;
   }
 
-  isTrusted(nowUs: number): boolean {
+  isRateFresh(nowUs: number): boolean {
     return nowUs < this.#freshUntilUs;
   }
 
@@ -73,9 +73,13 @@ export class NetworkRateEstimator {
     ) {
       return this.#updateRate(sample.upperBound, nowUs);
     }
-    const least = Math.min(sample.lowerBound ?? 0, previous.lowerBound ?? 0);
-    if (this.#bytesPerSec === null ? !isSlowerThanEncoder(least) : least > this.#bytesPerSec) {
-      this.#updateRate(least, nowUs);
+    const lowerBoundBytesPerSec = Math.min(sample.lowerBound ?? 0, previous.lowerBound ?? 0);
+    if (
+      this.#bytesPerSec === null
+        ? !isSlowerThanEncoder(lowerBoundBytesPerSec)
+        : lowerBoundBytesPerSec > this.#bytesPerSec
+    ) {
+      this.#updateRate(lowerBoundBytesPerSec, nowUs);
     }
   }
 

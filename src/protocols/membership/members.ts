@@ -51,7 +51,7 @@ export class MemberTable {
     else this.suspicions.set(host, member.suspicion);
   }
 
-  keepOnly(hosts: ReadonlySet<string>): void {
+  retainHosts(hosts: ReadonlySet<string>): void {
     for (const host of [...this.#members.keys()]) {
       if (hosts.has(host)) continue;
       this.set(host, DEFAULT_MEMBER);

@@ -73,7 +73,7 @@ export class Membership {
   readonly #notary: Notary;
   readonly #members = new MemberTable();
   readonly #gossipQueue = new GossipQueue();
-  readonly #probeOrder: ProbeTargetPicker;
+  readonly #probeTargetPicker: ProbeTargetPicker;
   #rings = new GossipRings([]);
   #neighbours: readonly string[] = [];
   #currentProbe: Probe | null = null;
@@ -104,7 +104,7 @@ export class Membership {
     this.#self = self;
     this.#setOwnIncarnation(incarnation);
     this.#random = random;
-    this.#probeOrder = new ProbeTargetPicker(random);
+    this.#probeTargetPicker = new ProbeTargetPicker(random);
   }
 
   healthOf(host: string): Health {
@@ -131,10 +131,10 @@ export class Membership {
         if (this.#rings.hosts.has(input.from)) this.#onMessage(input.from, input.message);
         break;
       case 'linkUp':
-        if (this.#neighbours.includes(input.peer)) this.#greet(input.peer);
+        if (this.#neighbours.includes(input.peer)) this.#sendInitialPing(input.peer);
         break;
       case 'linkDown':
-        this.#probeOrder.prioritize(input.peer);
+        this.#probeTargetPicker.prioritize(input.peer);
         break;
       case 'renewed':
         this.#setOwnIncarnation(this.#incarnation + 1);
@@ -159,7 +159,7 @@ export class Membership {
   }
 
   /** A statement about the newest incarnation of `member` that is known here. */
-  #statementAbout(member: string, health: Health): MemberUpdate {
+  #memberUpdateFor(member: string, health: Health): MemberUpdate {
     const { incarnation, proof } = this.#members.get(member);
     return { member, health, incarnation, proof };
   }
@@ -170,7 +170,7 @@ export class Membership {
     const wasMember = this.#rings.hosts.has(this.#self);
     this.#rings = rings;
     const ownMember = this.#members.get(this.#self);
-    this.#members.keepOnly(rings.hosts);
+    this.#members.retainHosts(rings.hosts);
     this.#members.set(this.#self, ownMember);
     this.#peersWithSameDigest.clear();
     this.#updateNeighbours();
@@ -189,7 +189,7 @@ export class Membership {
   #updateNeighbours(): void {
     const isDead = (host: string): boolean => this.#members.isDead(host);
     const neighbours = this.#rings.neighboursOf(this.#self, isDead);
-    this.#probeOrder.setHosts(this.#rings.probeTargetsOf(this.#self, isDead));
+    this.#probeTargetPicker.setHosts(this.#rings.probeTargetsOf(this.#self, isDead));
     const isSame = neighbours.join() === this.#neighbours.join();
     if (isSame) return;
     this.#neighbours = neighbours;
@@ -203,14 +203,14 @@ export class Membership {
   /**
    * Pings a peer, including any suspicion or death that we have recorded, so that it can refute it.
    */
-  #greet(peer: string): void {
+  #sendInitialPing(peer: string): void {
     this.#send(peer, { type: 'ping', sequence: 0, origin: null }, this.#suspicionsAbout(peer));
     if (!this.#hasReceivedMemberTable) this.#sendTable(peer, true);
   }
 
   // ---- probing ----------------------------------------------------------------------------------
 
-  get #intervalUs(): number {
+  get #probeIntervalUs(): number {
     return PROBE_INTERVAL_US * (this.#localHealthScore + 1);
   }
 
@@ -226,7 +226,7 @@ export class Membership {
     const step = PROBE_STEPS[probe?.nextStepIndex ?? 0];
     if (probe !== null && step !== undefined && !probe.isAnswered) return this.#sendProbe(probe);
     if (probe !== null) this.#concludeProbe(probe);
-    this.#declareDeaths();
+    this.#declareExpiredSuspectsDead();
     this.#beginProbe();
   }
 
@@ -242,12 +242,12 @@ export class Membership {
   }
 
   #beginProbe(): void {
-    const intervalUs = this.#intervalUs;
-    let target = this.#probeOrder.next();
+    const intervalUs = this.#probeIntervalUs;
+    let target = this.#probeTargetPicker.next();
     if (target !== null && this.#members.isDead(target)) {
       // Ping a dead host once in case it is back, without waiting for a reply.
-      this.#greet(target);
-      target = this.#probeOrder.next();
+      this.#sendInitialPing(target);
+      target = this.#probeTargetPicker.next();
     }
     if (target === null || this.#members.isDead(target)) {
       this.#currentProbe = null;
@@ -268,7 +268,7 @@ export class Membership {
     this.#sendProbe(probe);
   }
 
-  #helpersFor(target: string): readonly string[] {
+  #pickIndirectProbeHelpers(target: string): readonly string[] {
     const isDead = (host: string): boolean => this.#members.isDead(host);
     const known = this.#rings.neighboursOf(target, isDead);
     const sharedNeighbours = known.filter(
@@ -286,7 +286,7 @@ export class Membership {
     if (PROBE_STEPS[probe.nextStepIndex]?.sentBy === 'self') {
       this.#send(target, { type: 'ping', sequence, origin: null }, this.#suspicionsAbout(target));
     } else {
-      probe.helpers ??= this.#helpersFor(target);
+      probe.helpers ??= this.#pickIndirectProbeHelpers(target);
       for (const helper of probe.helpers)
         this.#send(helper, { type: 'ask', sequence, member: target });
     }
@@ -303,26 +303,34 @@ export class Membership {
       return;
     }
     if (!hasHelperAcked) this.#adjustLocalHealth(1);
-    this.#probeOrder.prioritize(target);
+    this.#probeTargetPicker.prioritize(target);
     if (this.#peersWithFailedProbe.has(target)) this.#markSuspect(target);
     else if (this.#rings.hosts.has(target)) this.#peersWithFailedProbe.add(target);
   }
 
   #markSuspect(member: string): void {
     if (this.#members.isDead(member) || !this.#rings.hosts.has(member)) return;
-    this.#applyStatement({ ...this.#statementAbout(member, 'suspect'), accuser: this.#self }, null);
+    this.#applyMemberUpdate(
+      { ...this.#memberUpdateFor(member, 'suspect'), accuser: this.#self },
+      null,
+    );
   }
 
-  #declareDeaths(): void {
+  #declareExpiredSuspectsDead(): void {
     if (this.suspectCount === 0) return;
     // A removed host receives no refutations, so it must not declare anyone dead.
     if (!this.#rings.hosts.has(this.#self)) return;
-    if (this.#nowUs - this.#lastContactUs > ISOLATED_AFTER_INTERVALS * this.#intervalUs) return;
+    if (this.#nowUs - this.#lastContactUs > ISOLATED_AFTER_INTERVALS * this.#probeIntervalUs)
+      return;
     for (const [member, { sinceUs, accusers }] of [...this.#members.suspicions]) {
       if (!accusers.has(this.#self)) continue;
-      const timeoutUs = suspicionTimeoutUs(this.#rings.hosts.size, accusers.size, this.#intervalUs);
+      const timeoutUs = suspicionTimeoutUs(
+        this.#rings.hosts.size,
+        accusers.size,
+        this.#probeIntervalUs,
+      );
       if (this.#nowUs - sinceUs < timeoutUs) continue;
-      this.#applyStatement(this.#statementAbout(member, 'dead'), null);
+      this.#applyMemberUpdate(this.#memberUpdateFor(member, 'dead'), null);
     }
   }
 
@@ -338,11 +346,11 @@ export class Membership {
   #onMessage(from: string, message: MembershipMessage): void {
     this.#lastContactUs = this.#nowUs;
     const { incarnation, proof } = message;
-    this.#applyStatement({ member: from, health: 'alive', incarnation, proof }, from);
+    this.#applyMemberUpdate({ member: from, health: 'alive', incarnation, proof }, from);
     const isTable = message.type === 'table';
     for (const statement of message.statements) {
       this.#gossipQueue.dropKnownUpdate(from, statement);
-      this.#applyStatement(isTable ? this.#downgradeToSuspect(statement) : statement, from);
+      this.#applyMemberUpdate(isTable ? this.#downgradeToSuspect(statement) : statement, from);
     }
     if (message.digest === this.digest) this.#peersWithSameDigest.add(from);
     else this.#peersWithSameDigest.delete(from);
@@ -383,7 +391,7 @@ export class Membership {
     const { sequence, origin } = message;
     if (origin !== null && origin !== this.#self) {
       return this.#send(origin, { type: 'ack', sequence, origin }, [
-        this.#statementAbout(from, 'alive'),
+        this.#memberUpdateFor(from, 'alive'),
       ]);
     }
     const probe = this.#currentProbe;
@@ -401,7 +409,7 @@ export class Membership {
     if (health === 'alive') return [];
     const [accuser] = suspicion?.accusers ?? [];
     return [
-      { ...this.#statementAbout(host, health), ...(accuser === undefined ? {} : { accuser }) },
+      { ...this.#memberUpdateFor(host, health), ...(accuser === undefined ? {} : { accuser }) },
     ];
   }
 
@@ -416,13 +424,13 @@ export class Membership {
     const timeoutUs = suspicionTimeoutUs(
       this.#rings.hosts.size,
       1 + SUSPICION_CONFIRMATIONS,
-      this.#intervalUs,
+      this.#probeIntervalUs,
     );
     const hadTimeToRefute = suspicion !== null && this.#nowUs - suspicion.sinceUs >= timeoutUs;
     return hadTimeToRefute ? statement : { ...statement, health: 'suspect' };
   }
 
-  #applyStatement(statement: MemberUpdate, from: string | null): void {
+  #applyMemberUpdate(statement: MemberUpdate, from: string | null): void {
     const { member, health, incarnation, accuser } = statement;
     if (member === this.#self) return this.#refute(statement);
     if (!this.#rings.hosts.has(member)) return;
@@ -439,7 +447,7 @@ export class Membership {
     const suspicion = health === 'suspect' ? { sinceUs: this.#nowUs, accusers } : null;
     this.#members.set(member, { health, incarnation, proof, suspicion });
     this.#peersWithFailedProbe.delete(member);
-    if (health === 'suspect') this.#probeOrder.prioritize(member);
+    if (health === 'suspect') this.#probeTargetPicker.prioritize(member);
     this.#queueGossip(statement, from);
     if (health === known.health) return;
     this.#effects.push({ type: 'changed', member, health, incarnation });
@@ -474,7 +482,7 @@ export class Membership {
   // ---- gossip -----------------------------------------------------------------------------------
 
   #gossipSelfAlive(): void {
-    this.#queueGossip(this.#statementAbout(this.#self, 'alive'), null);
+    this.#queueGossip(this.#memberUpdateFor(this.#self, 'alive'), null);
   }
 
   #queueGossip(statement: MemberUpdate, receivedFrom: string | null): void {

@@ -98,7 +98,7 @@ export class ActorChannel {
       case 'linkUp':
         // A link repeats its reports while the node's mailbox is full.
         if (!this.#phase.is('down')) return [];
-        if (!input.hasActors) return this.#end('older', PEER_TOO_OLD_REFUSAL);
+        if (!input.peerSupportsActors) return this.#end('older', PEER_TOO_OLD_REFUSAL);
         this.#phase.enter('up');
         this.#sessionNumber += 1;
         this.#window = new FlowControlWindow();
@@ -106,11 +106,13 @@ export class ActorChannel {
       case 'linkDown':
         return this.#phase.is('down') ? [] : this.#end('down', LINK_LOST_REFUSAL);
       case 'noMember':
-        return this.#phase.is('down') ? this.#drop(this.#tickCount, UNKNOWN_PEER_REFUSAL) : [];
+        return this.#phase.is('down')
+          ? this.#refuseQueuedRecords(this.#tickCount, UNKNOWN_PEER_REFUSAL)
+          : [];
       case 'tick':
         this.#tickCount += 1;
         return this.#phase.is('down')
-          ? this.#drop(this.#tickCount - LINK_WAIT_TICKS, NO_LINK_REFUSAL)
+          ? this.#refuseQueuedRecords(this.#tickCount - LINK_WAIT_TICKS, NO_LINK_REFUSAL)
           : [];
     }
   }
@@ -170,10 +172,10 @@ export class ActorChannel {
 
   #end(next: Phase, cause: Refusal): ChannelEffect[] {
     this.#phase.enter(next);
-    return [...this.#drop(this.#tickCount, cause), { type: 'lost', refusal: cause }];
+    return [...this.#refuseQueuedRecords(this.#tickCount, cause), { type: 'lost', refusal: cause }];
   }
 
-  #drop(untilTick: number, answer: Refusal): ChannelEffect[] {
+  #refuseQueuedRecords(untilTick: number, answer: Refusal): ChannelEffect[] {
     return this.#queue
       .expire(untilTick)
       .flatMap(({ subject }) => (subject === null ? [] : [{ type: 'answered', subject, answer }]));

@@ -19,7 +19,7 @@ export class SendQueue {
     return this.#records.length === 0;
   }
 
-  get bytesLeft(): number {
+  get unsentBytes(): number {
     return this.#queuedBytes - this.#headSentBytes;
   }
 
@@ -42,9 +42,9 @@ export class SendQueue {
     const { record } = this.#records[0] as QueuedRecord;
     const piece = record.subarray(this.#headSentBytes, this.#headSentBytes + bytesMax);
     this.#headSentBytes += piece.length;
-    const isCut = this.#headSentBytes < record.length;
-    if (!isCut) this.#remove(1);
-    return { piece, isCut };
+    const isRecordUnfinished = this.#headSentBytes < record.length;
+    if (!isRecordUnfinished) this.#removeOldest(1);
+    return { piece, isCut: isRecordUnfinished };
   }
 
   /** Removes and returns the records that were queued at or before `tick`. */
@@ -52,10 +52,10 @@ export class SendQueue {
     const firstUnexpired = this.#records.findIndex((queued) => queued.queuedAtTick > tick);
     return firstUnexpired === 0
       ? []
-      : this.#remove(firstUnexpired < 0 ? this.#records.length : firstUnexpired);
+      : this.#removeOldest(firstUnexpired < 0 ? this.#records.length : firstUnexpired);
   }
 
-  #remove(count: number): readonly QueuedRecord[] {
+  #removeOldest(count: number): readonly QueuedRecord[] {
     const removed =
       count === 1 ? [this.#records.shift() as QueuedRecord] : this.#records.splice(0, count);
     for (const { record } of removed) this.#queuedBytes -= record.length;

@@ -37,7 +37,7 @@ export type ChannelInput =
       readonly subject: MessageHeader;
       readonly answer: Answer;
     }
-  | { readonly type: 'linkUp'; readonly hasActors: boolean }
+  | { readonly type: 'linkUp'; readonly peerSupportsActors: boolean }
   | { readonly type: 'linkDown' }
   /** The peer has turned out not to be in the cluster, so no link will come up. */
   | { readonly type: 'noMember' }

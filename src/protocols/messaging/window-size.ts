@@ -12,7 +12,7 @@ export const MEASUREMENT_PERIOD_US = 10_000;
 export class AdaptiveWindowSize {
   #periodIndex = 0;
   /** The bytes in flight that were sent before this period. Their credit proves no speed. */
-  #inFlightFromEarlierPeriods = 0;
+  #earlierPeriodsInFlightBytes = 0;
   #inFlightBytes = 0;
   /** The bytes that were both sent and credited in this period, and in the one before. */
   #creditedThisPeriodBytes = 0;
@@ -33,7 +33,7 @@ export class AdaptiveWindowSize {
     this.#creditedLastPeriodBytes =
       period === this.#periodIndex + 1 ? this.#creditedThisPeriodBytes : 0;
     this.#creditedThisPeriodBytes = 0;
-    this.#inFlightFromEarlierPeriods = this.#inFlightBytes;
+    this.#earlierPeriodsInFlightBytes = this.#inFlightBytes;
     this.#periodIndex = period;
   }
 
@@ -42,8 +42,8 @@ export class AdaptiveWindowSize {
   }
 
   recordCredit(bytes: number): void {
-    const olderBytes = Math.min(bytes, this.#inFlightFromEarlierPeriods);
-    this.#inFlightFromEarlierPeriods -= olderBytes;
+    const olderBytes = Math.min(bytes, this.#earlierPeriodsInFlightBytes);
+    this.#earlierPeriodsInFlightBytes -= olderBytes;
     this.#creditedThisPeriodBytes += bytes - olderBytes;
     this.#inFlightBytes -= bytes;
   }

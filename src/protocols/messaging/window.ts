@@ -34,12 +34,12 @@ export class FlowControlWindow {
   /** Returns the next frame to transmit, or null if none is due. */
   write(queue: SendQueue): Uint8Array | null {
     const pieces: Uint8Array[] = [];
-    let isCut = false;
+    let isRecordUnfinished = false;
     let availableBytes = this.#availableBytesFor(queue);
     while (availableBytes > PIECE_OVERHEAD_BYTES && !queue.isEmpty) {
       const nextPiece = queue.takePiece(availableBytes - PIECE_OVERHEAD_BYTES);
       pieces.push(nextPiece.piece);
-      isCut = nextPiece.isCut;
+      isRecordUnfinished = nextPiece.isCut;
       availableBytes -= nextPiece.piece.length + PIECE_OVERHEAD_BYTES;
     }
     // Credit normally travels with a reply. It gets a frame of its own once the peer may wait for it.
@@ -48,7 +48,7 @@ export class FlowControlWindow {
     const frame = dwcp.ActorFrame.encode({
       credit: this.#unreturnedCredit,
       pieces,
-      isCut,
+      isCut: isRecordUnfinished,
     }).finish();
     this.#windowSize.recordSent(creditCostOf(pieces));
     this.#unreturnedCredit = 0;
@@ -65,7 +65,8 @@ export class FlowControlWindow {
       this.#windowSize.recordCredit(credit);
       this.#unreturnedCredit += creditCostOf(pieces);
       return (
-        this.#assemble(pieces, isCut)?.map((record) => dwcp.ActorRecord.decode(record)) ?? null
+        this.#reassembleRecords(pieces, isCut)?.map((record) => dwcp.ActorRecord.decode(record)) ??
+        null
       );
     } catch {
       return null;
@@ -75,12 +76,15 @@ export class FlowControlWindow {
   #availableBytesFor(queue: SendQueue): number {
     // Only large frames use a grown window, because small ones could fill the link's mailbox.
     const windowBytes =
-      queue.bytesLeft > WINDOW_BYTES_MIN ? this.#windowSize.bytes : WINDOW_BYTES_MIN;
+      queue.unsentBytes > WINDOW_BYTES_MIN ? this.#windowSize.bytes : WINDOW_BYTES_MIN;
     const credit = windowBytes - this.#windowSize.inFlightBytes;
     return credit >= SEND_CREDIT_BYTES_MIN ? credit - FRAME_OVERHEAD_BYTES : 0;
   }
 
-  #assemble(pieces: readonly Uint8Array[], isCut: boolean): readonly Uint8Array[] | null {
+  #reassembleRecords(
+    pieces: readonly Uint8Array[],
+    isRecordUnfinished: boolean,
+  ): readonly Uint8Array[] | null {
     const records: Uint8Array[] = [];
     for (const [index, piece] of pieces.entries()) {
       this.#partialRecord.push(piece);
@@ -90,7 +94,7 @@ export class FlowControlWindow {
         this.#partialRecord.length > PIECES_PER_RECORD_MAX
       )
         return null;
-      if (isCut && index === pieces.length - 1) break;
+      if (isRecordUnfinished && index === pieces.length - 1) break;
       records.push(
         this.#partialRecord.length === 1
           ? piece

@@ -43,7 +43,7 @@ export interface ConvergenceDecision {
   readonly etaMs: Interval | null;
   readonly predictedDowntimeMs: number;
   /** The downtime predicted for the fewest dirty bytes that any recent round left. */
-  readonly leastDowntimeMs: number;
+  readonly bestRecentDowntimeMs: number;
   /** The dirty page scan's part of both. */
   readonly scanMs: number;
 }
@@ -89,7 +89,7 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     reason,
     etaMs,
     predictedDowntimeMs,
-    leastDowntimeMs: scanMs + transferTimeMs(trend.recentMinDirtyBytes, rate),
+    bestRecentDowntimeMs: scanMs + transferTimeMs(trend.recentMinDirtyBytes, rate),
     scanMs,
   });
   const ratesText = `dirty rate ${formatRate(dirtyBytesPerSec)}, transfer rate ${formatRate(rate)}`;

@@ -13,7 +13,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import {
   beginLoadingVm,
-  onEmbedderAnswer,
+  onEmbedderPrepareDone,
   onIncomingPrepared,
   onLoadDone,
   onProcessReplaced,
@@ -43,10 +43,10 @@ import {
 } from './destination/discard.ts';
 import {
   onLinkRestored as linkIsBack,
-  onGraceExpired,
   onLinkDown,
   onOwnershipApplied,
   onReattachRequest,
+  onReconnectGraceExpired,
 } from './destination/interruption.ts';
 import {
   hashReceivedPages,
@@ -104,8 +104,8 @@ export class DestinationMachine {
    * True until the source has reported the VM frozen for switchover. Until then the destination may
    * abort without consulting the replicated log.
    */
-  get isUndecided(): boolean {
-    return this.#state.isUndecided;
+  get canAbortLocally(): boolean {
+    return this.#state.canAbortUnilaterally;
   }
   get isCommitted(): boolean {
     return this.phase === 'resuming' || this.phase === 'committed';
@@ -135,12 +135,12 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
       if (input.id === 'compare') onComparisonEnded(state);
       if (input.id === 'propose') retryProposal(state);
       if (input.id === 'takeover') retryTakeover(state);
-      if (input.id === 'grace') onGraceExpired(state);
+      if (input.id === 'grace') onReconnectGraceExpired(state);
       return;
     case 'stored':
       return onRecordStored(state, input.token, input.outcome);
     case 'programAnswered':
-      return onEmbedderAnswer(state, input.outcome);
+      return onEmbedderPrepareDone(state, input.outcome);
     case 'prepared':
       return onIncomingPrepared(state, input.outcome);
     case 'hashReceived':
@@ -194,7 +194,7 @@ function onLinkUp(state: DestinationState, peerRestarted: boolean): void {
   reportResumeOutcome(state);
   // A source that restarted after freezing the VM can no longer compare its memory with ours, so
   // stop waiting for that. A source that restarted earlier restarts the transfer instead.
-  if (peerRestarted && !state.isUndecided) onComparisonEnded(state);
+  if (peerRestarted && !state.canAbortUnilaterally) onComparisonEnded(state);
 }
 
 function onSourceMessage(state: DestinationState, message: MigrationMessage): void {

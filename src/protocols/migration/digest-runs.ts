@@ -34,16 +34,16 @@ export function checkDigestsComplete(
 }
 
 /** The run that has a digest for each of its pages. */
-export function perPageRun(bytes: Uint8Array): DigestRun {
+export function perPageDigestRun(bytes: Uint8Array): DigestRun {
   return { pageCount: bytes.length / PAGE_DIGEST_BYTES, bytes };
 }
 
-/** As `perPageRun`, but with one digest if all are equal. */
-export function compactRun(bytes: Uint8Array): DigestRun {
+/** As `perPageDigestRun`, but with one digest if all are equal. */
+export function compactDigestRun(bytes: Uint8Array): DigestRun {
   for (let at = PAGE_DIGEST_BYTES; at < bytes.length; at += 1) {
-    if (bytes[at] !== bytes[at - PAGE_DIGEST_BYTES]) return perPageRun(bytes);
+    if (bytes[at] !== bytes[at - PAGE_DIGEST_BYTES]) return perPageDigestRun(bytes);
   }
-  return { ...perPageRun(bytes), bytes: bytes.subarray(0, PAGE_DIGEST_BYTES) };
+  return { ...perPageDigestRun(bytes), bytes: bytes.subarray(0, PAGE_DIGEST_BYTES) };
 }
 
 export function isRepeatedDigestRun({ pageCount, bytes }: DigestRun): boolean {
@@ -57,8 +57,8 @@ export function expandDigests(digests: Digests): Uint8Array {
   for (const { pageCount, bytes } of digests) {
     const run = expanded.subarray(from, from + pageCount * PAGE_DIGEST_BYTES);
     run.set(bytes);
-    for (let filled = bytes.length; filled < run.length; filled *= 2)
-      run.copyWithin(filled, 0, filled);
+    for (let filledBytes = bytes.length; filledBytes < run.length; filledBytes *= 2)
+      run.copyWithin(filledBytes, 0, filledBytes);
     from += run.length;
   }
   return expanded;
@@ -122,15 +122,15 @@ function compareRuns(
   // A digest from the wire may lie at any address, and reading a `bigint` would allocate.
   const one = new DataView(left.bytes.buffer, left.bytes.byteOffset, left.bytes.length);
   const other = new DataView(right.bytes.buffer, right.bytes.byteOffset, right.bytes.length);
-  const leftStep = isRepeatedDigestRun(left) ? 0 : PAGE_DIGEST_BYTES;
-  const rightStep = isRepeatedDigestRun(right) ? 0 : PAGE_DIGEST_BYTES;
-  const pageCount = leftStep + rightStep === 0 ? left.pageCount : 1;
+  const leftStrideBytes = isRepeatedDigestRun(left) ? 0 : PAGE_DIGEST_BYTES;
+  const rightStrideBytes = isRepeatedDigestRun(right) ? 0 : PAGE_DIGEST_BYTES;
+  const pageCount = leftStrideBytes + rightStrideBytes === 0 ? left.pageCount : 1;
   for (let page = 0; page < left.pageCount; page += pageCount) {
-    const at = page * leftStep;
-    const otherAt = page * rightStep;
+    const at = page * leftStrideBytes;
+    const rightOffset = page * rightStrideBytes;
     const isEqual =
-      one.getInt32(at, true) === other.getInt32(otherAt, true) &&
-      one.getInt32(at + 4, true) === other.getInt32(otherAt + 4, true);
+      one.getInt32(at, true) === other.getInt32(rightOffset, true) &&
+      one.getInt32(at + 4, true) === other.getInt32(rightOffset + 4, true);
     if (!isEqual) visit(index + page, pageCount, left.bytes.subarray(at, at + PAGE_DIGEST_BYTES));
   }
 }

@@ -73,12 +73,12 @@ export class DirtyTrendTracker {
   }
 
   /** Counts an extra pre-copy round that was run only to wait for a dip in the guest's writes. */
-  recordWaitedRound(): void {
+  countRoundAwaitingDip(): void {
     this.#roundsAwaitingDip += 1;
   }
 
   /** Resets the stall count, so that a new convergence measure has a few rounds to take effect. */
-  restart(): void {
+  resetStallCount(): void {
     this.#lastProgressDirtyBytes = null;
     this.#stalledRounds = 0;
   }

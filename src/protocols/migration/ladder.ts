@@ -117,21 +117,24 @@ export class ConvergenceLadder {
     return this.#triedMeasureTexts;
   }
 
-  afterRound(measured: RoundMeasurements): LadderDecision {
+  decideAfterRound(measured: RoundMeasurements): LadderDecision {
     const round = { ...measured, ...this.#rateSampleFor(measured) };
     this.#recordEmptyRound(measured);
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
     const { action, reason, etaMs } = decision;
-    if (action === 'round' && decision.predictedDowntimeMs <= this.#limitMs(round)) {
-      if (trend.shouldAwaitDip) this.#trend.recordWaitedRound();
+    if (
+      action === 'round' &&
+      decision.predictedDowntimeMs <= this.#effectiveDowntimeLimitMs(round)
+    ) {
+      if (trend.shouldAwaitDip) this.#trend.countRoundAwaitingDip();
     }
     if (action !== 'stalled') return { action, reason, etaMs };
     return this.#escalate(decision, (): ConvergenceDecision => this.#decide(round, trend));
   }
 
   /** Judges a round of a held migration, for which no measure is taken. */
-  predict(measured: RoundMeasurements): ConvergenceDecision {
+  evaluateHeldRound(measured: RoundMeasurements): ConvergenceDecision {
     const round = { ...measured, ...this.#rateSampleFor(measured) };
     this.#recordEmptyRound(measured);
     return this.#decide(round, this.#trend.add(round.remainingBytes));
@@ -188,7 +191,7 @@ export class ConvergenceLadder {
     const text = outcome.ok ? what : `${what}: not possible, ${outcome.error.message}`;
     this.#triedMeasureTexts.push(text);
     if (!outcome.ok) return { text, next: this.#escalate(stalledDecision, decideAgain) };
-    this.#trend.restart();
+    this.#trend.resetStallCount();
     return { text, next: null };
   }
 
@@ -197,27 +200,33 @@ export class ConvergenceLadder {
     return decideConvergence({
       ...round,
       emptyRoundMs,
-      maxDowntimeMs: this.#limitMs(round),
+      maxDowntimeMs: this.#effectiveDowntimeLimitMs(round),
       trend,
     });
   }
 
-  #limitMs({ scanMs = 0 }: RoundMeasurements): number {
+  #effectiveDowntimeLimitMs({ scanMs = 0 }: RoundMeasurements): number {
     return this.#maxDowntimeMs + (this.#limitIncludesScanTime ? scanMs : 0);
   }
 
-  #escalate(stalled: ConvergenceDecision, decideAgain: () => ConvergenceDecision): LadderDecision {
-    const { reason, etaMs, leastDowntimeMs, scanMs } = stalled;
+  #escalate(
+    stalledDecision: ConvergenceDecision,
+    decideAgain: () => ConvergenceDecision,
+  ): LadderDecision {
+    const { reason, etaMs, bestRecentDowntimeMs, scanMs } = stalledDecision;
     const retryWithNewLimit = (step: string): LadderDecision => {
       this.#triedMeasureTexts.push(step);
-      this.#trend.restart();
+      this.#trend.resetStallCount();
       const action = decideAgain().action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
       return { action, reason: `${step}: ${reason}`, etaMs };
     };
     const { maxDowntimeCeilingMs } = this.#options;
     const hasMeasuresLeft =
       this.#remainingMeasures.length > 0 || this.#maxDowntimeMs < maxDowntimeCeilingMs;
-    if (this.#isScanTheBottleneck(stalled) && (scanMs > this.#maxDowntimeMs || !hasMeasuresLeft)) {
+    if (
+      this.#isScanTheBottleneck(stalledDecision) &&
+      (scanMs > this.#maxDowntimeMs || !hasMeasuresLeft)
+    ) {
       this.#limitIncludesScanTime = true;
       return retryWithNewLimit(
         `the last dirty page scan adds ${scanMs} ms to the downtime limit of ${this.#maxDowntimeMs} ms`,
@@ -225,12 +234,12 @@ export class ConvergenceLadder {
     }
     const help = this.#remainingMeasures.shift();
     if (help !== undefined) {
-      this.#pendingMeasure = { help, stalledDecision: stalled, decideAgain };
+      this.#pendingMeasure = { help, stalledDecision: stalledDecision, decideAgain };
       return { action: 'help', help, reason: `${describeMeasure(help)}: ${reason}`, etaMs };
     }
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const previousLimitMs = this.#maxDowntimeMs;
-      const neededMs = Math.ceil(leastDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
+      const neededMs = Math.ceil(bestRecentDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
       // The downtime limit is raised at most twice: first to just above the lowest recently
       // predicted downtime, then to the operator's ceiling.
       const isFirstRaise =

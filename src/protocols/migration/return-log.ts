@@ -23,12 +23,12 @@ const ACK_INTERVAL_BYTES = 64 * 1024;
 export class ReturnPathSendBuffer {
   #unackedPieces: ReturnPathPiece[] = [];
   #appendedBytes = 0;
-  #deliveredBytes = 0;
+  #acknowledgedBytes = 0;
 
   /** Appends `data`. Returns null if too many bytes would be unacknowledged. */
   append(data: Uint8Array): ReturnPathPiece | null {
     const piece = { offset: this.#appendedBytes, data };
-    if (this.#appendedBytes + data.length - this.#deliveredBytes > RETURN_UNACKED_BYTES_MAX)
+    if (this.#appendedBytes + data.length - this.#acknowledgedBytes > RETURN_UNACKED_BYTES_MAX)
       return null;
     this.#appendedBytes += data.length;
     this.#unackedPieces.push(piece);
@@ -41,9 +41,9 @@ export class ReturnPathSendBuffer {
    */
   acknowledge(bytes: number): boolean {
     if (bytes > this.#appendedBytes) return false;
-    this.#deliveredBytes = Math.max(this.#deliveredBytes, bytes);
+    this.#acknowledgedBytes = Math.max(this.#acknowledgedBytes, bytes);
     this.#unackedPieces = this.#unackedPieces.filter(({ offset, data }) => {
-      return offset + data.length > this.#deliveredBytes;
+      return offset + data.length > this.#acknowledgedBytes;
     });
     return true;
   }
@@ -57,7 +57,7 @@ export class ReturnPathReceiver {
   #deliveredBytes = 0;
   #lastAckBytes = 0;
 
-  get takenBytes(): number {
+  get deliveredBytes(): number {
     return this.#deliveredBytes;
   }
 

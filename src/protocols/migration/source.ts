@@ -12,10 +12,10 @@
 import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
-import type { FrozenCopy } from '../ownership/claim.ts';
+import type { FrozenCopyStatus } from '../ownership/claim.ts';
 import { protocolViolation } from './errors.ts';
 import { abortUnlessIrreversible, cancelMigration, onPeerAborted } from './source/abort.ts';
-import { needsOperatorChoice, provesNeverRan } from './source/claimed-copy.ts';
+import { needsOperatorChoice, provesNeverRanAtDestination } from './source/claimed-copy.ts';
 import { askWhetherVmResumed, enterUnconfirmed } from './source/confirmation.ts';
 import {
   onPeerProcessStarted,
@@ -37,9 +37,9 @@ import {
 import type { HoldState } from './source/hold-state.ts';
 import {
   describeLinkOutage,
-  onGraceExpired,
   onLinkInterrupted,
   onLinkRestored,
+  onReconnectGraceExpired,
   tryRecoverFromTransferError,
 } from './source/interruption.ts';
 import {
@@ -55,13 +55,13 @@ import {
   proposeAbortToLearnOwner,
   restoreFrozenMigration,
 } from './source/outcome.ts';
-import { onOutdatedRecordStored } from './source/outdated.ts';
-import { onLimitChanged } from './source/outgoing-record.ts';
+import { onCopyMarkedOutdated } from './source/outdated.ts';
+import { onBandwidthLimitChanged } from './source/outgoing-record.ts';
 import { continuePostcopy, onPostcopyBroken, onPostcopyDone } from './source/postcopy.ts';
 import {
   beginProposingMigration,
+  onConvergenceMeasureDone,
   onFinalCopyDone,
-  onMeasureDone,
   onOutgoingOpened,
   onPeerLoaded,
   onPrepareApplied,
@@ -72,14 +72,14 @@ import {
 } from './source/precopy.ts';
 import {
   continueAfterAgentRestart,
-  onReceivedHashesCompared,
-  onReceivedPageHashes,
+  onPeerPageHashes,
+  onPeerPageHashesCompared,
 } from './source/reattach.ts';
 import { onStorageReady } from './source/rounds.ts';
 import {
   onFreezeRecordDeleted,
-  onLingerExpired,
   onSourceDestroyedOrResumed,
+  onStorageLockLingerExpired,
 } from './source/settlement.ts';
 import { peerUnreachableError, SourceState, timeoutError } from './source/state.ts';
 import type {
@@ -131,7 +131,7 @@ export class SourceMachine {
   get restarts(): number {
     return this.#state.agentRestartCount;
   }
-  get receivedEqualPages(): number {
+  get pagesAlreadyAtPeer(): number {
     return this.#state.pagesAlreadyAtPeer;
   }
   /** The number of link interruptions that this migration has survived. */
@@ -148,7 +148,7 @@ export class SourceMachine {
    * The measures tried so far to make pre-copy converge, such as throttling, as human-readable
    * text.
    */
-  get ladderSteps(): readonly string[] {
+  get triedConvergenceMeasures(): readonly string[] {
     return this.#state.ladder.steps;
   }
   get hold(): Readonly<HoldState> | null {
@@ -157,7 +157,7 @@ export class SourceMachine {
   get predictedDowntimeMs(): number | null {
     return this.#state.predictedDowntimeMs;
   }
-  get stoppedAtUs(): number | null {
+  get vmPausedAtUs(): number | null {
     return this.#state.vmPausedAtUs;
   }
   /** The VM switched hosts before all of its memory was at the destination. */
@@ -173,7 +173,7 @@ export class SourceMachine {
   get failure(): DwcpError | null {
     return this.#state.failure;
   }
-  get copy(): FrozenCopy {
+  get copy(): FrozenCopyStatus {
     const { hasPeerResumedVm, hasPeerFailed, isAwaitingOperatorChoice } = this.#state;
     if (hasPeerResumedVm) return 'outdated';
     if (isAwaitingOperatorChoice) return 'undecided';
@@ -184,8 +184,8 @@ export class SourceMachine {
    * True while this host is recording on disk that its suspended process of the VM is outdated.
    * Callers must not report that the VM runs on the destination until that record is durable.
    */
-  get isRecordingOutdated(): boolean {
-    return this.#state.outdatedRecordStatus === 'writing';
+  get isMarkingCopyOutdated(): boolean {
+    return this.#state.copyOutdatedMarkStatus === 'writing';
   }
   get isPastNoReturn(): boolean {
     return this.#state.isPastNoReturn;
@@ -218,9 +218,9 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'roundDone':
       return onRoundDone(state, input);
     case 'compareReceived':
-      return onReceivedHashesCompared(state, input.outcome);
+      return onPeerPageHashesCompared(state, input.outcome);
     case 'helped':
-      return onMeasureDone(state, input.outcome);
+      return onConvergenceMeasureDone(state, input.outcome);
     case 'copied':
       return onFinalCopyDone(state, input.outcome);
     case 'written':
@@ -236,7 +236,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'cutover':
       return onCutoverRequested(state);
     case 'limitChanged':
-      return onLimitChanged(state, input.bytesPerSec);
+      return onBandwidthLimitChanged(state, input.bytesPerSec);
     case 'rechecked':
       return onLocalRecheckDone(state, input.outcome);
     case 'clock':
@@ -285,7 +285,7 @@ function onDestinationMessage(state: SourceState, message: MigrationMessage): vo
     case 'rechecked':
       return onPeerRecheckDone(state, message.serial, message.outcome);
     case 'heldPages':
-      return onReceivedPageHashes(state, message);
+      return onPeerPageHashes(state, message);
     case 'loaded':
       return onPeerLoaded(state);
     case 'resumed':
@@ -321,7 +321,7 @@ function onOutgoingFailed(state: SourceState, error: DwcpError): void {
 }
 
 function onPeerFailed(state: SourceState, error: DwcpError): void {
-  state.hasNeverRunAtDestination ||= provesNeverRan(state, error);
+  state.hasNeverRunAtDestination ||= provesNeverRanAtDestination(state, error);
   switch (state.phase) {
     case 'fenced':
       return enterOutcomeUnknown(state, error);
@@ -354,7 +354,7 @@ function onOperationDone(
 
 function onRecordStored(state: SourceState, token: string, outcome: Outcome<void>): void {
   if (token === 'fence') return onFreezeRecordStored(state, outcome);
-  if (token === 'outdated') return onOutdatedRecordStored(state, outcome);
+  if (token === 'outdated') return onCopyMarkedOutdated(state, outcome);
   if (token === 'forgetFence') return onFreezeRecordDeleted(state, outcome);
 }
 
@@ -408,9 +408,9 @@ function onTimer(state: SourceState, id: string): void {
     );
   }
   if (id === 'storage') return onStorageReady(state);
-  if (id === 'linger') return onLingerExpired(state);
+  if (id === 'linger') return onStorageLockLingerExpired(state);
   if (id === 'pace') return resumeHeldRounds(state);
-  if (id === 'grace') return onGraceExpired(state);
+  if (id === 'grace') return onReconnectGraceExpired(state);
   if (id === 'propose') return proposePrepare(state);
   if (id === 'outcome') return onOutcomeTimeout(state);
   if (id === 'ask') return proposeAbortToLearnOwner(state);

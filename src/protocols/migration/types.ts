@@ -328,7 +328,7 @@ export function survivesAgentRestart({ resumeGraceMs }: MigrationParameters): bo
 }
 
 /** Whether the received pages also survive an agent restart. If not, all pages are sent again. */
-export function isReattachable(parameters: MigrationParameters): boolean {
+export function keepsPagesOnAgentRestart(parameters: MigrationParameters): boolean {
   return (
     ABILITIES_BY_GUEST_KIND[parameters.guestKind].canReattach && survivesAgentRestart(parameters)
   );

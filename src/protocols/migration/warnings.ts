@@ -29,12 +29,16 @@ export class WarningCollector {
   }
 
   /** Source: what to do if the destination's release does not know `term`. */
-  expect(term: string, what: string, otherwise: DestinationRequirement['otherwise']): void {
-    this.#expectations.push({ term, what, otherwise });
+  expectDestinationSupport(
+    term: string,
+    what: string,
+    actionIfUnsupported: DestinationRequirement['otherwise'],
+  ): void {
+    this.#expectations.push({ term, what, otherwise: actionIfUnsupported });
   }
 
   /** Destination: confirms those of the source's expectations that are among the `knownKeys` terms. */
-  honour(launch: LaunchData, knownKeys: readonly string[]): void {
+  confirmKnownExpectations(launch: LaunchData, knownKeys: readonly string[]): void {
     const expectedKeys = new Set(parseExpectations(launch).map(({ term }) => term));
     this.#honouredExpectations = knownKeys.filter((term) => expectedKeys.has(term));
   }
@@ -84,10 +88,12 @@ export function combinedWarnings(
 ): readonly string[] {
   const sourceWarnings = boundedTexts(launch['warnings']);
   if (received === null) return sourceWarnings;
-  const losses = unmetExpectations(launch, received, 'warn').map(
+  const lostFeatureWarnings = unmetExpectations(launch, received, 'warn').map(
     ({ what }) => `the VM loses ${what}, because ${to} runs an older release of dwcp`,
   );
-  return [...new Set([...sourceWarnings, ...boundedTexts(losses), ...received.warnings])];
+  return [
+    ...new Set([...sourceWarnings, ...boundedTexts(lostFeatureWarnings), ...received.warnings]),
+  ];
 }
 
 /** The refusal for a vital expectation that the destination ignored. Null if there is none. */
@@ -96,9 +102,9 @@ export function unmetExpectationError(
   received: MigrationWarnings,
   to: string,
 ): DwcpError | null {
-  const losses = unmetExpectations(launch, received, 'refuse').map(({ what }) => what);
-  if (losses.length === 0) return null;
-  const what = `${to} runs an older release of dwcp, with which the VM would lose ${losses.join(' and ')}`;
+  const lostFeatures = unmetExpectations(launch, received, 'refuse').map(({ what }) => what);
+  if (lostFeatures.length === 0) return null;
+  const what = `${to} runs an older release of dwcp, with which the VM would lose ${lostFeatures.join(' and ')}`;
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: `Upgrade dwcp on ${to}, or choose another destination.`,
   });
@@ -107,10 +113,10 @@ export function unmetExpectationError(
 function unmetExpectations(
   launch: LaunchData,
   received: MigrationWarnings,
-  otherwise: DestinationRequirement['otherwise'],
+  actionIfUnsupported: DestinationRequirement['otherwise'],
 ): DestinationRequirement[] {
   return parseExpectations(launch).filter(
-    (each) => each.otherwise === otherwise && !received.honoured.includes(each.term),
+    (each) => each.otherwise === actionIfUnsupported && !received.honoured.includes(each.term),
   );
 }
 

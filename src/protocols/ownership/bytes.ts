@@ -40,7 +40,7 @@ export class ByteWriter {
 
   name(text: string): this {
     const at = this.#reserve(1);
-    const length = this.#utf8(text);
+    const length = this.#writeUtf8(text);
     assert(length <= NAME_BYTES_MAX, 'a name has at most 255 bytes');
     this.#bytes[at] = length;
     return this;
@@ -61,7 +61,7 @@ export class ByteWriter {
   /** A text that may be longer than a name, such as a certificate. */
   document(text: string): this {
     const at = this.#reserve(U64_BYTES);
-    const length = this.#utf8(text);
+    const length = this.#writeUtf8(text);
     putU64(this.#bytes, at, length);
     return this;
   }
@@ -103,7 +103,7 @@ export class ByteWriter {
   }
 
   /** Writes the text without its length, and returns that length in bytes. */
-  #utf8(text: string): number {
+  #writeUtf8(text: string): number {
     const at = this.#reserve(text.length * UTF8_BYTES_PER_UNIT_MAX);
     const { written } = utf8Encoder.encodeInto(text, this.#bytes.subarray(at));
     this.#length = at + written;
@@ -176,11 +176,11 @@ export class ByteReader {
   }
 
   name(): string {
-    return this.#text(this.byte());
+    return this.#readText(this.byte());
   }
 
   document(): string {
-    return this.#text(this.number());
+    return this.#readText(this.number());
   }
 
   /** Passes over a document without decoding it. */
@@ -191,13 +191,13 @@ export class ByteReader {
   }
 
   /** Returns what `read` returns, and a view of the bytes that it consumed. */
-  withBytes<T>(read: () => T): readonly [T, Uint8Array] {
+  readWithRawBytes<T>(read: () => T): readonly [T, Uint8Array] {
     const from = this.#readOffset;
     return [read(), this.#bytes.subarray(from, this.#readOffset)];
   }
 
-  #text(length: number): string {
-    const ascii = length <= NAME_BYTES_MAX ? this.#ascii(length) : null;
+  #readText(length: number): string {
+    const ascii = length <= NAME_BYTES_MAX ? this.#tryReadAscii(length) : null;
     if (ascii !== null) return ascii;
     const bytes = this.#bytes.subarray(this.#readOffset, this.#readOffset + length);
     if (bytes.length < length) return this.markDamaged('');
@@ -210,7 +210,7 @@ export class ByteReader {
   }
 
   /** Null for other text. A snapshot has many names, for which `TextDecoder` is slow to start. */
-  #ascii(length: number): string | null {
+  #tryReadAscii(length: number): string | null {
     const charCodes = new Array<number>(length);
     for (let at = 0; at < length; at += 1) {
       const code = this.#bytes[this.#readOffset + at];

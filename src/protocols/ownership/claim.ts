@@ -11,7 +11,7 @@ import type { VmOwnership } from '../../ports/ownership/types.ts';
  * The source of a migration keeps its stopped VM process (the frozen copy) after the switchover.
  * This says whether that copy could safely run again.
  */
-export type FrozenCopy =
+export type FrozenCopyStatus =
   /**
    * The VM has run at the destination, so the source's stopped copy is older than the VM's disks
    * and must never run again.
@@ -54,7 +54,7 @@ export interface ClaimFacts {
    * The state of the stopped VM process that this host kept when it migrated the VM to its current
    * owner; null if there is no such process.
    */
-  readonly frozenCopy: FrozenCopy | null;
+  readonly frozenCopy: FrozenCopyStatus | null;
 }
 
 export type ClaimRefusal =
@@ -83,6 +83,6 @@ export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
 }
 
 /** Whether only the operator can say if this copy may be resumed. */
-export function isCopyInDoubt(copy: FrozenCopy | null): boolean {
+export function isCopyInDoubt(copy: FrozenCopyStatus | null): boolean {
   return copy === 'unknown' || copy === 'abandoned' || copy === 'undecided';
 }

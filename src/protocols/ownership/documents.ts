@@ -36,7 +36,7 @@ export class Documents {
     this.#eraVoting = eraVoting;
   }
 
-  get isUnused(): boolean {
+  get wasNeverWritten(): boolean {
     return this.#lastRevision === 0 && this.#drafts.all.length === 0;
   }
 
@@ -53,8 +53,8 @@ export class Documents {
    * until one of them changes, so what is derived from it can be kept under it.
    */
   withPrefix(prefix: string): ReadonlyMap<string, LoggedDocument> {
-    const existing = this.#prefixQueryCache.get(prefix);
-    if (existing !== undefined) return existing;
+    const cachedDocuments = this.#prefixQueryCache.get(prefix);
+    if (cachedDocuments !== undefined) return cachedDocuments;
     const matchingDocuments = [...this.#documentsByKey.values()].filter(({ key }) =>
       key.startsWith(prefix),
     );
@@ -69,8 +69,8 @@ export class Documents {
   }
 
   /** How many more voters must submit the same `text` under PBFT. */
-  votersMissing(draft: DocumentDraft): number {
-    return this.#drafts.votersMissing(draft);
+  countMissingVoters(draft: DocumentDraft): number {
+    return this.#drafts.countMissingVoters(draft);
   }
 
   /** Returns null if the command took effect, now or earlier. */
@@ -90,7 +90,7 @@ export class Documents {
     this.#drafts.withdraw(key, host);
     if (text === (existing?.text ?? null)) return null;
     if (revision !== (existing?.revision ?? 0)) return 'otherRevision';
-    const draftRefusal = this.#isVerifying
+    const draftRefusal = this.#isPbftEra
       ? this.#drafts.submit({ host, key, revision, text })
       : null;
     if (draftRefusal !== null) return draftRefusal;
@@ -108,7 +108,7 @@ export class Documents {
     note,
   }: DocumentCommand & { type: 'annotate' }): OwnershipRefusal | null {
     // Refuse notes under PBFT: a note comes from a single host, and PBFT trusts no single host.
-    if (this.#isVerifying) return 'notVouched';
+    if (this.#isPbftEra) return 'notVouched';
     const existing = this.#documentsByKey.get(key);
     if (existing?.revision !== revision) return 'otherRevision';
     if (existing.notes.includes(note)) return null;
@@ -121,13 +121,13 @@ export class Documents {
 
   /** Returns false and changes nothing if `next` would exceed the size limit. */
   #replace(key: string, next: LoggedDocument | undefined): boolean {
-    if (next !== undefined && !this.#fits(next)) return false;
+    if (next !== undefined && !this.#fitsQuota(next)) return false;
     this.#store(key, next);
     return true;
   }
 
   /** A document that does not grow always fits. */
-  #fits(next: LoggedDocument): boolean {
+  #fitsQuota(next: LoggedDocument): boolean {
     const before = this.#documentsByKey.get(next.key);
     const addedBytes = next.sizeBytes - (before?.sizeBytes ?? 0);
     const totalBytes = this.#sizeBytes + addedBytes;
@@ -149,7 +149,7 @@ export class Documents {
     else this.#documentsByKey.set(key, next);
   }
 
-  get #isVerifying(): boolean {
+  get #isPbftEra(): boolean {
     return this.#eraVoting.era.engine === 'pbft';
   }
 

@@ -25,7 +25,7 @@ export class Drafts {
   }
 
   /** How many more voters must submit the same `text`. */
-  votersMissing({ key, text }: DocumentDraft): number {
+  countMissingVoters({ key, text }: DocumentDraft): number {
     const voters = this.#hosts.voters();
     const matchingDrafts = this.forKey(key).filter((draft) => draft.text === text);
     return (
@@ -45,7 +45,7 @@ export class Drafts {
       return submitterChars <= DRAFT_CHARS_PER_VOTER_MAX;
     };
     this.all = [...this.all, draft].reverse().filter(isKept).reverse();
-    return this.votersMissing(draft) > 0 ? 'notVouched' : null;
+    return this.countMissingVoters(draft) > 0 ? 'notVouched' : null;
   }
 
   withdraw(key: string, host: string): void {

@@ -13,7 +13,7 @@ import type {
   EraProposal,
   OwnershipRefusal,
 } from '../../ports/ownership/types.ts';
-import { isEqual } from '../../util/equal-bytes.ts';
+import { areBytesEqual } from '../../util/equal-bytes.ts';
 import { PBFT_MEMBERS_MIN, pbftQuorumOf } from '../consensus/quorum.ts';
 import { type ByteReader, ByteWriter } from './bytes.ts';
 import { readConsent, readEra, writeConsent, writeEra, writeProposal } from './era-codec.ts';
@@ -78,7 +78,7 @@ export class EraVoting {
    * True if the cluster is still on its first log and nobody has voted to replace it. Snapshots can
    * then omit this state.
    */
-  get isBootstrapping(): boolean {
+  get isInInitialState(): boolean {
     return this.#era.number === 1 && this.#consents.length === 0;
   }
 
@@ -86,11 +86,11 @@ export class EraVoting {
    * Records or withdraws a host's vote to change the consensus engine or its voters. Returns a
    * refusal code, or null. A command from another era (period of one log) is ignored.
    */
-  apply(command: EraCommand, isInUse: (host: string) => boolean): OwnershipRefusal | null {
+  apply(command: EraCommand, isHostInUse: (host: string) => boolean): OwnershipRefusal | null {
     if (command.era !== this.#era.number) return null;
     const consents = this.#consents.filter(({ host }) => host !== command.host);
     if (command.type === 'consent') {
-      const refusal = this.#refusal(command, isInUse);
+      const refusal = this.#refusal(command, isHostInUse);
       if (refusal !== null) return refusal;
       consents.push(command);
     }
@@ -106,7 +106,7 @@ export class EraVoting {
     if (this.#decidingVote === null) return;
     const { motion: proposal, atMs: sinceMs, why } = this.#decidingVote;
     const { engine, voterKeys } = proposal;
-    this.#hosts.reseat(proposal);
+    this.#hosts.applyVoterChange(proposal);
     this.#era = { number: this.#era.number + 1, engine, sinceMs, why, voterKeys };
     this.#tallyVotes([]);
   }
@@ -119,14 +119,14 @@ export class EraVoting {
 
   #refusal(
     { host, motion: proposal }: Consent,
-    isInUse: (host: string) => boolean,
+    isHostInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
     const { engine, adds, removes, voterKeys } = proposal;
     const hosts = this.#hosts.list();
     const voters = this.#hosts.voters();
     if (this.#era.engine === 'pbft' && !voters.includes(host)) return 'otherSeat';
     if (hosts.some(({ seat: role }) => role === 'learner')) return 'otherSeat';
-    if (removes?.isFenced === false && isInUse(removes.host)) return 'hostInUse';
+    if (removes?.isFenced === false && isHostInUse(removes.host)) return 'hostInUse';
     // A proposal must change either the consensus engine or PBFT's membership, not both. Raft needs
     // no such proposal, because it changes membership within its log.
     const changesVoters = adds !== null || removes !== null;
@@ -159,7 +159,7 @@ export class EraVoting {
       votesByProposal.find(({ length }) => length >= this.votesNeeded)?.at(-1) ?? null;
   }
 
-  bootstrap(): void {
+  resetToInitialEra(): void {
     this.#era = this.#initialEra;
     this.#tallyVotes([]);
   }
@@ -182,5 +182,5 @@ export class EraVoting {
 function isSameProposal(a: EraProposal, b: EraProposal): boolean {
   const bytesOf = (proposal: EraProposal): Uint8Array =>
     writeProposal(new ByteWriter(), proposal).finish();
-  return isEqual(bytesOf(a), bytesOf(b));
+  return areBytesEqual(bytesOf(a), bytesOf(b));
 }

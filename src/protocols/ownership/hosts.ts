@@ -57,7 +57,7 @@ export class HostTable {
     return this.#initialVoters;
   }
 
-  get isBootstrapping(): boolean {
+  get isInInitialState(): boolean {
     return this.#isInInitialState;
   }
 
@@ -98,19 +98,19 @@ export class HostTable {
   }
 
   /**
-   * Returns null if the command took effect, now or earlier. `isInUse` says whether a host owns a
-   * VM or is a migration's destination.
+   * Returns null if the command took effect, now or earlier. `isHostInUse` says whether a host owns
+   * a VM or is a migration's destination.
    */
-  apply(command: HostCommand, isInUse: (host: string) => boolean): OwnershipRefusal | null {
+  apply(command: HostCommand, isHostInUse: (host: string) => boolean): OwnershipRefusal | null {
     switch (command.type) {
       case 'join':
         return this.#join(command.host);
       case 'locate':
         return this.#setAddress(command);
       case 'seat':
-        return this.#setRole(command, isInUse);
+        return this.#setRole(command, isHostInUse);
       case 'dismiss':
-        return this.#dismiss(command, isInUse);
+        return this.#dismiss(command, isHostInUse);
     }
   }
 
@@ -119,7 +119,7 @@ export class HostTable {
    * log. A new voter need not catch up as a learner first, because all voters begin that log with
    * the same state.
    */
-  reseat({ adds, removes }: EraProposal): void {
+  applyVoterChange({ adds, removes }: EraProposal): void {
     if (adds !== null) {
       this.#join(adds);
       const added = this.get(adds);
@@ -129,7 +129,7 @@ export class HostTable {
   }
 
   /** For a forced recovery: only these hosts vote from now on. */
-  keepVoters(voters: readonly string[]): void {
+  restrictVotersTo(voters: readonly string[]): void {
     for (const hostRecord of this.list()) {
       this.#set({
         ...hostRecord,
@@ -161,14 +161,14 @@ export class HostTable {
 
   #setRole(
     { host, seat: role, replaces }: HostCommand & { type: 'seat' },
-    isInUse: (host: string) => boolean,
+    isHostInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
     const hostRecord = this.#hosts.get(host);
     if (hostRecord === undefined) return 'unknownHost';
     if (hostRecord.seat === role || hostRecord.seat === 'voter') {
       return role === 'none' && hostRecord.seat === 'voter' ? 'otherSeat' : null;
     }
-    if (role === 'voter') return this.#promoteToVoter(hostRecord, isInUse);
+    if (role === 'voter') return this.#promoteToVoter(hostRecord, isHostInUse);
     if (replaces !== null && this.#hosts.get(replaces.host)?.seat !== 'voter') return 'unknownHost';
     this.#set({ ...hostRecord, seat: role, replaces: role === 'learner' ? replaces : null });
     return null;
@@ -178,11 +178,14 @@ export class HostTable {
    * Promotes a learner. The voter that it replaces is removed in the same entry, so that exactly
    * one of the two votes at any time.
    */
-  #promoteToVoter(host: GroupHost, isInUse: (host: string) => boolean): OwnershipRefusal | null {
+  #promoteToVoter(
+    host: GroupHost,
+    isHostInUse: (host: string) => boolean,
+  ): OwnershipRefusal | null {
     if (host.seat !== 'learner') return 'otherSeat';
     const { replaces } = host;
     if (replaces !== null && this.#hosts.has(replaces.host)) {
-      if (!replaces.isFenced && isInUse(replaces.host)) return 'hostInUse';
+      if (!replaces.isFenced && isHostInUse(replaces.host)) return 'hostInUse';
       this.#remove(replaces.host);
     }
     this.#set({ ...host, seat: 'voter', replaces: null });
@@ -191,12 +194,12 @@ export class HostTable {
 
   #dismiss(
     { host, isFenced }: HostCommand & { type: 'dismiss' },
-    isInUse: (host: string) => boolean,
+    isHostInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
     const hostRecord = this.#hosts.get(host);
     if (hostRecord === undefined) return null;
     if (hostRecord.seat === 'voter' && this.voters().length === 1) return 'lastVoter';
-    if (!isFenced && isInUse(host)) return 'hostInUse';
+    if (!isFenced && isHostInUse(host)) return 'hostInUse';
     this.#remove(host);
     return null;
   }

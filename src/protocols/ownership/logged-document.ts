@@ -24,7 +24,7 @@ export class LoggedDocument {
 
   /** Keeps a view of the reader's bytes. */
   constructor(reader: ByteReader) {
-    const [fields, encoded] = reader.withBytes(() => {
+    const [fields, encoded] = reader.readWithRawBytes(() => {
       const [key, revision] = [reader.name(), reader.number()];
       reader.skipDocument();
       return { key, revision, notes: reader.list(() => reader.name()) };

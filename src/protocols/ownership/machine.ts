@@ -98,12 +98,16 @@ export class OwnershipMachine implements Application {
     this.hosts = new HostTable(options.initialVoters ?? [], this.#limits.hosts);
     this.eraVoting = new EraVoting(options.engine ?? 'raft', this.hosts);
     this.attestations = new Attestations(this.hosts);
-    this.documents = new Documents(this.hosts, this.eraVoting, () => this.upgrade.isLatest);
-    const recoveries = (): number => recoveryRecordOf(this).formerIdentities.length;
-    this.leases = new Leases({ clusterId: () => this.upgrade.identity, recoveries });
-    this.collections = new Collections(this.hosts, this.eraVoting, this.leases, recoveries);
+    this.documents = new Documents(
+      this.hosts,
+      this.eraVoting,
+      () => this.upgrade.hasReachedFormat4,
+    );
+    const recoveryCount = (): number => recoveryRecordOf(this).formerIdentities.length;
+    this.leases = new Leases({ clusterId: () => this.upgrade.identity, recoveryCount });
+    this.collections = new Collections(this.hosts, this.eraVoting, this.leases, recoveryCount);
     this.upgrade = new FormatUpgrade(() =>
-      this.hosts.list().map(({ host }) => [host, this.bootOf(host)?.nonce ?? null]),
+      this.hosts.list().map(({ host }) => [host, this.lastBootOf(host)?.nonce ?? null]),
     );
     this.histories = new VmHistories(
       (vm) => this.#vms.has(vm) || this.documents.byKey.has(VM_DEFINITION_PREFIX + vm),
@@ -111,16 +115,16 @@ export class OwnershipMachine implements Application {
   }
 
   /** Whether the cluster uses data format 3 or later. Before that, it must behave like older releases. */
-  get isUpgraded(): boolean {
+  get hasReachedFormat3(): boolean {
     return this.upgrade.identity !== null;
   }
 
   /** False for a command that older releases cannot decode, while such a release may still apply the log. */
   supportsCommand(command: OwnershipCommand): boolean {
-    if (command.type === 'ended' || command.type === 'waits') return this.upgrade.isLatest;
-    if (command.type === 'leases') return this.upgrade.allowsLeases;
+    if (command.type === 'ended' || command.type === 'waits') return this.upgrade.hasReachedFormat4;
+    if (command.type === 'leases') return this.upgrade.canAllHostsApplyLeases;
     if (command.type === 'batch' && hasLeaseGuard(command)) return this.upgrade.hasLeases;
-    return this.isUpgraded || !requiresFormat3(command);
+    return this.hasReachedFormat3 || !requiresFormat3(command);
   }
 
   get(vm: string): VmOwnership | null {
@@ -137,19 +141,19 @@ export class OwnershipMachine implements Application {
     return this.#highestRetiredEpoch;
   }
 
-  bootOf(host: string): HostBoot | null {
+  lastBootOf(host: string): HostBoot | null {
     return this.#lastBootByHost.get(host) ?? null;
   }
 
   /**
    * The hosts that may still run dwcp's first release, which had only Raft and a fixed voter set.
    */
-  hostsNotUpgraded(): readonly string[] {
+  hostsPossiblyOnFirstRelease(): readonly string[] {
     const { number, engine } = this.eraVoting.era;
     if (number > 1 || engine === 'pbft') return [];
     const initialVoters = this.hosts.initialVoters.filter((host) => this.hosts.has(host));
     return initialVoters.filter(
-      (host) => !this.bootOf(host)?.nonce.startsWith(UPGRADED_NONCE_PREFIX),
+      (host) => !this.lastBootOf(host)?.nonce.startsWith(UPGRADED_NONCE_PREFIX),
     );
   }
 
@@ -158,7 +162,7 @@ export class OwnershipMachine implements Application {
    */
   hostsUnableToApply(command: HostCommand | null): readonly string[] {
     const leavingHost = command?.type === 'dismiss' ? command.host : null;
-    return this.hostsNotUpgraded().filter(
+    return this.hostsPossiblyOnFirstRelease().filter(
       (host) => this.#lastBootByHost.has(host) && host !== leavingHost,
     );
   }
@@ -172,7 +176,7 @@ export class OwnershipMachine implements Application {
 
   apply(command: OwnershipCommand): OwnershipAnswer {
     const isEraOpen = this.eraVoting.passedProposal === null;
-    if (command.type === 'upgrade' && isEraOpen) this.#upgrade(command.identity);
+    if (command.type === 'upgrade' && isEraOpen) this.#applyFormatUpgrade(command.identity);
     if (!this.supportsCommand(command)) return refusalAnswer('unknownVm');
     if (!isEraOpen) return refusalAnswer('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
@@ -188,7 +192,7 @@ export class OwnershipMachine implements Application {
       }
       case 'ended':
       case 'waits':
-        return this.#applyToWanted(command);
+        return this.#applyToWantedStates(command);
       case 'batch':
         this.collections.apply(command);
         return answerOf(null);
@@ -198,7 +202,7 @@ export class OwnershipMachine implements Application {
         return this.#recordAgentStart(command);
       case 'consent':
       case 'withdraw':
-        return answerOf(this.eraVoting.apply(command, (host) => this.isNeeded(host)));
+        return answerOf(this.eraVoting.apply(command, (host) => this.isHostNeededByVm(host)));
       case 'fence':
       case 'vouch':
         return answerOf(this.attestations.apply(command, this.get(command.vm)));
@@ -208,7 +212,7 @@ export class OwnershipMachine implements Application {
         // While any host may still run dwcp's first release, which does not know these commands,
         // refuse them with the same code as it does. Snapshots contain the answers, so all replicas
         // must give the same one.
-        if (this.hostsNotUpgraded().length > 0) return refusalAnswer('unknownVm');
+        if (this.hostsPossiblyOnFirstRelease().length > 0) return refusalAnswer('unknownVm');
         return this.#applyToDocuments(command);
       default:
         return this.#applyToVm(command);
@@ -225,7 +229,7 @@ export class OwnershipMachine implements Application {
     this.#lastBootByHost.delete(this.eraVoting.passedProposal?.adds ?? '');
     this.eraVoting.beginNextEra();
     if (this.eraVoting.era.engine === 'pbft') this.leases.revoke(() => true);
-    this.#forgetDismissed();
+    this.#forgetDismissedHosts();
   }
 
   /** For a forced recovery: replaces all entries. No later epoch is `epoch` or lower. */
@@ -234,7 +238,7 @@ export class OwnershipMachine implements Application {
     this.#sortedVms = null;
     this.#highestRetiredEpoch = epoch;
     for (const entry of entries) {
-      this.histories.onRecovered(entry);
+      this.histories.onForcedRecovery(entry);
       this.wantedStates.forget(entry.vm);
     }
   }
@@ -242,10 +246,10 @@ export class OwnershipMachine implements Application {
   /**
    * Forgets the boot counts of removed hosts: one that rejoins starts with an empty data directory.
    */
-  #forgetDismissed(): void {
+  #forgetDismissedHosts(): void {
     for (const host of this.#lastBootByHost.keys())
       if (!this.hosts.has(host)) this.#lastBootByHost.delete(host);
-    this.collections.forgetDismissed();
+    this.collections.forgetDismissedHosts();
     this.leases.revoke((host) => !this.hosts.has(host));
   }
 
@@ -260,18 +264,18 @@ export class OwnershipMachine implements Application {
   }
 
   /** Whether a VM depends on the host, which then can be removed only if declared powered off. */
-  isNeeded(host: string): boolean {
+  isHostNeededByVm(host: string): boolean {
     return this.vmsOnHost(host).length > 0 || this.vmsWithLastCopyOn(host).length > 0;
   }
 
-  #upgrade(identity: string): void {
-    const hadHistories = this.isUpgraded;
+  #applyFormatUpgrade(identity: string): void {
+    const hadHistories = this.hasReachedFormat3;
     this.upgrade.apply(identity);
-    if (hadHistories || !this.isUpgraded) return;
+    if (hadHistories || !this.hasReachedFormat3) return;
     for (const vm of this.list()) this.histories.onOwnerChanged(vm);
   }
 
-  #applyToWanted(command: RunStatusCommand): OwnershipAnswer {
+  #applyToWantedStates(command: RunStatusCommand): OwnershipAnswer {
     if (!this.documents.byKey.has(VM_DEFINITION_PREFIX + command.vm))
       return refusalAnswer('unknownVm');
     const trustsHosts = this.eraVoting.era.engine === 'raft';
@@ -281,9 +285,9 @@ export class OwnershipMachine implements Application {
   #applyToLeases(command: LeaseCommand): OwnershipAnswer {
     // One host's word that a lease has expired is not enough under PBFT.
     if (this.eraVoting.era.engine === 'pbft') return refusalAnswer('notVouched');
-    if (command.bootCount !== this.bootOf(command.host)?.bootCount)
+    if (command.bootCount !== this.lastBootOf(command.host)?.bootCount)
       return refusalAnswer('otherEpoch');
-    this.upgrade.beginLeases();
+    this.upgrade.enableLeases();
     this.leases.apply(command);
     return answerOf(null);
   }
@@ -300,9 +304,9 @@ export class OwnershipMachine implements Application {
     // dwcp's first release cannot change membership, and refuses such commands with this code.
     if (this.hostsUnableToApply(command).length > 0) return refusalAnswer('unknownVm');
     const before = this.hosts.list();
-    const refusal = this.hosts.apply(command, (host) => this.isNeeded(host));
+    const refusal = this.hosts.apply(command, (host) => this.isHostNeededByVm(host));
     const after = this.hosts.list();
-    this.#forgetDismissed();
+    this.#forgetDismissedHosts();
     if (before.length !== after.length || before.some((host, at) => host !== after[at])) {
       this.#onHostsChanged();
     }
@@ -321,7 +325,7 @@ export class OwnershipMachine implements Application {
       return { ok: false, code: attestationRefusal, vm: before?.state ?? null };
     this.attestations.forget(({ vm }) => vm === command.vm);
     const isNew = before === null && next !== null;
-    const vmsMax = this.#limits.vms * (this.upgrade.isLatest ? 2 : 1);
+    const vmsMax = this.#limits.vms * (this.upgrade.hasReachedFormat4 ? 2 : 1);
     if (isNew && this.#vms.size >= vmsMax) return { ok: false, code: 'full', vm: null };
     if (next === null) {
       this.#vms.delete(command.vm);
@@ -331,7 +335,7 @@ export class OwnershipMachine implements Application {
     }
     this.#sortedVms = null;
     const current = next?.state ?? null;
-    if (this.isUpgraded) this.#updateHistory(command, before?.state ?? null, current);
+    if (this.hasReachedFormat3) this.#updateHistory(command, before?.state ?? null, current);
     if (current !== before?.state) this.#onOwnershipChange(command.vm, current);
     return { ok: true, vm: current };
   }
@@ -385,7 +389,7 @@ export class OwnershipMachine implements Application {
 
   #write(): ByteWriter {
     const writer = new ByteWriter();
-    if (!this.hosts.isBootstrapping) this.hosts.write(writer.number(HOST_TABLE_MARKER));
+    if (!this.hosts.isInInitialState) this.hosts.write(writer.number(HOST_TABLE_MARKER));
     writer.number(this.#highestRetiredEpoch).number(this.#lastBootByHost.size);
     for (const [host, { bootCount, nonce }] of sortedEntries(this.#lastBootByHost)) {
       writer.name(host).number(bootCount).name(nonce);
@@ -398,16 +402,16 @@ export class OwnershipMachine implements Application {
     }
     // Trailing sections are omitted while unused, because an older release can read a snapshot only
     // if it ends before the first section unknown to that release.
-    const hasDocuments = this.isUpgraded || !this.documents.isUnused;
-    if (hasDocuments || !this.eraVoting.isBootstrapping || !this.attestations.isEmpty) {
+    const hasDocuments = this.hasReachedFormat3 || !this.documents.wasNeverWritten;
+    if (hasDocuments || !this.eraVoting.isInInitialState || !this.attestations.isEmpty) {
       this.eraVoting.write(writer);
       this.attestations.write(writer);
     }
     if (hasDocuments) this.documents.write(writer);
-    if (this.isUpgraded) {
+    if (this.hasReachedFormat3) {
       this.upgrade.write(writer);
       this.histories.write(writer);
-      if (this.upgrade.isLatest) this.wantedStates.write(writer);
+      if (this.upgrade.hasReachedFormat4) this.wantedStates.write(writer);
       if (this.upgrade.hasLeases) this.leases.write(writer);
       this.collections.write(writer);
     }
@@ -434,7 +438,7 @@ export class OwnershipMachine implements Application {
     }
     this.#sortedVms = null;
     if (reader.isWhole) {
-      this.eraVoting.bootstrap();
+      this.eraVoting.resetToInitialEra();
       this.attestations.forget(() => true);
     } else {
       this.eraVoting.read(reader);
@@ -443,7 +447,7 @@ export class OwnershipMachine implements Application {
     this.documents.read(reader);
     this.upgrade.read(reader);
     this.histories.read(reader);
-    this.wantedStates.read(this.upgrade.isLatest ? reader : null);
+    this.wantedStates.read(this.upgrade.hasReachedFormat4 ? reader : null);
     this.leases.read(this.upgrade.hasLeases ? reader : null);
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');

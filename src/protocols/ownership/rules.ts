@@ -152,8 +152,10 @@ function claim({ state, ...record }: VmRecord, command: Command<'claim'>): Comma
   if (isAlreadyClaimed) return accepted({ state, ...record });
   if (state.epoch !== epoch) return refused('otherEpoch');
   if (owner === host) return refused('sameHost');
-  const claimed = { type: 'claimed', operator, from: owner } as const;
-  return accepted(newRecord({ vm, owner: host, epoch: epoch + 1, by: claimed, migration: null }));
+  const claimOrigin = { type: 'claimed', operator, from: owner } as const;
+  return accepted(
+    newRecord({ vm, owner: host, epoch: epoch + 1, by: claimOrigin, migration: null }),
+  );
 }
 
 function withAbortedMigration({ state, aborted }: VmRecord, migrationId: string): VmRecord {

@@ -76,8 +76,8 @@ export class FormatUpgrade {
   #hasReachedFormat4 = false;
   #hasLeases = false;
 
-  constructor(nonces: HostNonces) {
-    this.#listHostNonces = nonces;
+  constructor(listHostNonces: HostNonces) {
+    this.#listHostNonces = listHostNonces;
   }
 
   /**
@@ -89,7 +89,7 @@ export class FormatUpgrade {
   }
 
   /** Whether the cluster has reached format 4, the latest to which it upgrades by itself. */
-  get isLatest(): boolean {
+  get hasReachedFormat4(): boolean {
     return this.#hasReachedFormat4;
   }
 
@@ -104,7 +104,7 @@ export class FormatUpgrade {
   }
 
   /** Whether every host can apply a command about leases. */
-  get allowsLeases(): boolean {
+  get canAllHostsApplyLeases(): boolean {
     return (
       this.#hasLeases || (this.#hasReachedFormat4 && this.hostsWithoutLeaseSupport().length === 0)
     );
@@ -117,7 +117,7 @@ export class FormatUpgrade {
     );
   }
 
-  beginLeases(): void {
+  enableLeases(): void {
     this.#hasLeases = true;
   }
 
@@ -142,7 +142,7 @@ export class FormatUpgrade {
   }
 
   /** A forced recovery makes another cluster, whose log may lack commits of the old one. */
-  replaceIdentity(identity: string): void {
+  replaceClusterId(identity: string): void {
     this.#clusterId = identity;
   }
 

@@ -14,7 +14,7 @@ import {
 } from '../../ports/ownership/wanted.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 
-export function isEnding(value: unknown): value is RunEnding {
+export function isRunEnding(value: unknown): value is RunEnding {
   return RUN_ENDINGS.includes(value as RunEnding);
 }
 
@@ -42,11 +42,11 @@ export class WantedStates {
   #startObstacleByVm = new Map<string, string>();
 
   /** The defined VMs that have ended, and have not run since. */
-  get ends(): ReadonlyMap<string, RunEnd> {
+  get runEndByVm(): ReadonlyMap<string, RunEnd> {
     return this.#runEndByVm;
   }
 
-  get obstacles(): ReadonlyMap<string, string> {
+  get startObstacleByVm(): ReadonlyMap<string, string> {
     return this.#startObstacleByVm;
   }
 

@@ -51,13 +51,13 @@ export function onSigned(state: PbftState, id: number, signature: Uint8Array): v
 }
 
 export function onPersisted(state: PbftState, token: number): void {
-  state.durableToken = token;
+  state.durableWriteToken = token;
   broadcastReadyStatements(state);
 }
 
 function broadcastReadyStatements(state: PbftState): void {
   for (const { body, statement, signature, attachments } of state.pendingStatements.takeReady(
-    state.durableToken,
+    state.durableWriteToken,
   )) {
     if (signature === null || isObsolete(state, body)) continue;
     const { batch, proposalSignature } = attachments;
@@ -68,7 +68,7 @@ function broadcastReadyStatements(state: PbftState): void {
       proposalSignature,
     };
     state.sendToOthers(message);
-    state.ownStatements.push({ body, message });
+    state.loopbackStatements.push({ body, message });
   }
 }
 

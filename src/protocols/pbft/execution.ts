@@ -16,7 +16,7 @@ export function executeCommitted(state: PbftState): void {
     // This view makes progress, so reset the view change backoff.
     if (state.isViewActive) state.failedViewCount = 0;
     state.emit({ type: 'executed', certificate });
-    state.sendToListeners({ type: 'committed', certificate, batch });
+    state.sendToNonVoters({ type: 'committed', certificate, batch });
     settleExecutedRequests(state);
     if (sequence % state.limits.checkpointEvery === 0) takeCheckpoint(state, sequence);
   }

@@ -14,7 +14,7 @@ export const PBFT_LIMITS: PbftLimits = {
   requestBytes: 256 << 10,
   batchBytes: 512 << 10,
   chunkBytes: 128 << 10,
-  uncheckedPerMember: 256,
+  unverifiedPerSenderMax: 256,
 };
 
 export function checkedLimits(limits: Partial<PbftLimits> = {}): PbftLimits {

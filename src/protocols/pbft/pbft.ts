@@ -83,9 +83,9 @@ function handleInput(
 /** Runs after every input, and does all work that has become possible. */
 function makeProgress(state: PbftState): void {
   for (
-    let signed = state.ownStatements.shift();
+    let signed = state.loopbackStatements.shift();
     signed !== undefined;
-    signed = state.ownStatements.shift()
+    signed = state.loopbackStatements.shift()
   ) {
     dispatchStatement(state, state.self, signed.body, signed.message);
   }

@@ -29,10 +29,10 @@ export class PendingStatements {
     return this.#statements.get(id) ?? null;
   }
 
-  takeReady(durableToken: number): readonly PendingStatement[] {
+  takeReady(durableWriteToken: number): readonly PendingStatement[] {
     const ready: PendingStatement[] = [];
     this.#statements.forEach((pending, id) => {
-      if (pending.signature === null || pending.requiredWriteToken > durableToken) return;
+      if (pending.signature === null || pending.requiredWriteToken > durableWriteToken) return;
       this.#statements.delete(id);
       ready.push(pending);
     });

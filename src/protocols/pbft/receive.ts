@@ -3,7 +3,7 @@
  * dispatches.
  */
 
-import { isEqual } from '../../util/equal-bytes.ts';
+import { areBytesEqual } from '../../util/equal-bytes.ts';
 import { decodeBatch } from './batch.ts';
 import {
   certificateSignatureChecks,
@@ -17,7 +17,7 @@ import { dispatchStatement } from './dispatch.ts';
 import { checkForConflictingProposal, convictIfProven } from './evidence/accusation.ts';
 import { broadcastIfConflicting } from './evidence/conflicting-votes.ts';
 import { retryBufferedProposals } from './ordering.ts';
-import { answerFetch, missingBatchDigests, onViewStatus } from './recovery/catch-up.ts';
+import { answerFetchRequest, missingBatchDigests, onViewStatus } from './recovery/catch-up.ts';
 import {
   dropUnreferencedBatches,
   rootDigestOf,
@@ -46,7 +46,7 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
   if (state.isCheckingRollback) return;
   switch (message.type) {
     case 'statement':
-      return state.isListener ? undefined : receiveStatement(state, from, message);
+      return state.isNonVoter ? undefined : receiveStatement(state, from, message);
     case 'status':
       return onViewStatus(state, from, message);
     case 'committed':
@@ -54,7 +54,7 @@ export function receive(state: PbftState, from: MemberId, message: Message): voi
     case 'stable':
       return onStableCheckpoint(state, from, message);
     case 'fetch':
-      return answerFetch(state, from, message.what, message.digest);
+      return answerFetchRequest(state, from, message.what, message.digest);
     case 'chunk':
       return onChunk(state, message.bytes);
     case 'batch': {
@@ -116,10 +116,10 @@ function isDuplicateOrOutOfRange(
     case 'newView': {
       const storedStatement =
         body.type === 'newView' ? state.newView : state.viewChanges.get(member)?.signed;
-      return storedStatement ? isEqual(storedStatement.statement, statement) : false;
+      return storedStatement ? areBytesEqual(storedStatement.statement, statement) : false;
     }
     default:
-      return !state.isNear(body.vote.sequence);
+      return !state.isNearWindow(body.vote.sequence);
   }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { SignatureCheck } from '../../ports/group/signatures.ts';
-import { isEqual } from '../../util/equal-bytes.ts';
+import { areBytesEqual } from '../../util/equal-bytes.ts';
 import type { Effect, MemberId } from './types.ts';
 
 /** The size limits of one generation of the signature cache, which keeps two generations. */
@@ -83,8 +83,8 @@ export class SignatureVerifier {
     return (
       cachedResult !== undefined &&
       cachedResult.member === member &&
-      isEqual(cachedResult.signature, signature) &&
-      isEqual(cachedResult.statement, statement)
+      areBytesEqual(cachedResult.signature, signature) &&
+      areBytesEqual(cachedResult.statement, statement)
     );
   }
 }

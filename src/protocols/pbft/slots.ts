@@ -53,11 +53,11 @@ export class Slots {
 export function keepNewestVote(
   votes: Map<MemberId, SignedVote>,
   member: MemberId,
-  givenVote: SignedVote,
+  newVote: SignedVote,
 ): void {
   const existingVote = votes.get(member);
-  if (existingVote === undefined || existingVote.vote.view < givenVote.vote.view)
-    votes.set(member, givenVote);
+  if (existingVote === undefined || existingVote.vote.view < newVote.vote.view)
+    votes.set(member, newVote);
 }
 
 export function matchingSignatures(

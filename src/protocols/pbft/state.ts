@@ -89,8 +89,10 @@ export class PbftState {
   readonly verifier: SignatureVerifier;
   readonly pendingStatements: PendingStatements;
   /** Our own broadcast statements, which this replica processes at the end of the step. */
-  readonly ownStatements: { readonly body: StatementBody; readonly message: StatementMessage }[] =
-    [];
+  readonly loopbackStatements: {
+    readonly body: StatementBody;
+    readonly message: StatementMessage;
+  }[] = [];
   nowUs = 0;
   haltReason: string | null = null;
 
@@ -112,7 +114,7 @@ export class PbftState {
   newViewOrder: NewViewOrder | null = null;
   /** Each member's latest VIEW-CHANGE. */
   readonly viewChanges: Map<MemberId, SignedViewChange> = new Map();
-  lastNewViewSent = 0;
+  viewOfLastSentNewView = 0;
   /** Our own NEW-VIEW while it is persisted but not yet sent. A checkpoint must keep it on disk. */
   unsentNewView: SignedStatement | null = null;
   /** The view whose NEW-VIEW timer has been started. */
@@ -158,7 +160,7 @@ export class PbftState {
   #unwrittenRecords: PbftRecord[] = [];
   #replacesLog = false;
   #lastIssuedWriteToken = 0;
-  durableToken = 0;
+  durableWriteToken = 0;
 
   constructor(options: PbftOptions) {
     const { self, members, domain, digest } = options;
@@ -170,7 +172,7 @@ export class PbftState {
     const { checkpointEvery, window } = this.limits;
     this.validationParameters = { domain, members, batchesPerCheckpoint: checkpointEvery, window };
     // On the first start this key has signed nothing yet, so there is no rollback to detect.
-    this.isCheckingRollback = options.bootCount > 1 && !this.isListener;
+    this.isCheckingRollback = options.bootCount > 1 && !this.isNonVoter;
     this.quorum = pbftQuorumOf(members);
     this.weakQuorum = weakQuorumOf(members);
     this.digest = digest;
@@ -179,7 +181,7 @@ export class PbftState {
     this.machine = new PbftMachine(options.application);
     this.equivocationDetector = new EquivocationDetector(domain, members, EQUIVOCATION_HORIZON);
     const emit = (effect: Effect): void => this.emit(effect);
-    this.verifier = new SignatureVerifier(this.limits.uncheckedPerMember, emit);
+    this.verifier = new SignatureVerifier(this.limits.unverifiedPerSenderMax, emit);
     this.pendingStatements = new PendingStatements((id, statement) =>
       emit({ type: 'sign', id, statement }),
     );
@@ -190,7 +192,7 @@ export class PbftState {
   get members(): number {
     return this.validationParameters.members;
   }
-  get isListener(): boolean {
+  get isNonVoter(): boolean {
     return this.self > this.members;
   }
   get primary(): MemberId {
@@ -215,7 +217,7 @@ export class PbftState {
    * Whether a vote for `sequence` is close enough to the sequence numbers in progress to be stored.
    * Without this limit, a faulty replica could fill memory with votes for arbitrary numbers.
    */
-  isNear(sequence: number): boolean {
+  isNearWindow(sequence: number): boolean {
     const { lowWatermark, limits } = this;
     return (
       sequence >= lowWatermark - EQUIVOCATION_HORIZON &&
@@ -233,8 +235,8 @@ export class PbftState {
     }
   }
 
-  sendToListeners(message: Message): void {
-    if (this.isListener) return;
+  sendToNonVoters(message: Message): void {
+    if (this.isNonVoter) return;
     for (let to = this.members + 1; to <= this.hostCount; to += 1)
       this.emit({ type: 'send', to, message });
   }

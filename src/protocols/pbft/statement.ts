@@ -4,7 +4,7 @@
  * signed are rebuilt from that vote.
  */
 import { dwcp } from '#wire';
-import { isEqual } from '../../util/equal-bytes.ts';
+import { areBytesEqual } from '../../util/equal-bytes.ts';
 import type {
   Certificate,
   Digest,
@@ -109,7 +109,7 @@ function decodeStatementUncached(domain: SigningDomain, bytes: Uint8Array): Stat
     const body = isOurDomain ? bodyFromWire(wire) : null;
     if (body === null || !isPositiveCounter(wire.member)) return null;
     const statement = { member: wire.member, body };
-    return isEqual(encodeStatement(domain, statement), bytes) ? statement : null;
+    return areBytesEqual(encodeStatement(domain, statement), bytes) ? statement : null;
   } catch {
     return null;
   }

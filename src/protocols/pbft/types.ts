@@ -236,7 +236,7 @@ export interface PbftLimits {
   readonly batchBytes: number;
   readonly chunkBytes: number;
   /** The most messages per sender that may wait for signature verification. */
-  readonly uncheckedPerMember: number;
+  readonly unverifiedPerSenderMax: number;
 }
 
 export interface PbftOptions {

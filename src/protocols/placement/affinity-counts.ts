@@ -41,7 +41,7 @@ export class AffinityCounts {
     this.#zoneViolationCount += this.violationsAt(host) - before;
   }
 
-  countOther(host: number, delta: 1 | -1): void {
+  adjustNearTargetCount(host: number, delta: 1 | -1): void {
     const zone = this.affinity.zones[host] as number;
     const before = this.violationsAt(host);
     this.#nearTargetCountByZone[zone] = (this.#nearTargetCountByZone[zone] as number) + delta;
@@ -52,8 +52,8 @@ export class AffinityCounts {
   contributesToViolation(host: number): boolean {
     const { type, zones } = this.affinity;
     if (type === 'apart' || type === 'near') return this.violationsAt(host) > 0;
-    const isAlone = this.#memberCountByZone[zones[host] as number] === 1;
-    return this.violationCount > 0 && (type === 'together' || !isAlone);
+    const isAloneInZone = this.#memberCountByZone[zones[host] as number] === 1;
+    return this.violationCount > 0 && (type === 'together' || !isAloneInZone);
   }
 
   /** The violations in the zone of `host`; 0 for rules that apply to all zones at once. */

@@ -16,7 +16,7 @@ import type { Cluster, HostFacts, RunningPlan, VmFacts } from './cluster.ts';
 import { PlacementEvaluator, type Violation } from './evaluator.ts';
 import { hostRefusals } from './host-rules.ts';
 import type { ProblemVm } from './problem.ts';
-import { type FailoverReserveParameters, hostUncoveredByMigration } from './reserve.ts';
+import { type FailoverReserveParameters, findHostLosingFailover } from './reserve.ts';
 
 /** Memory use above this share of a host's capacity counts as overload. */
 const SAFE_MEMORY_FRACTION = 0.8;
@@ -27,9 +27,9 @@ const MIB = 2 ** 20;
 const CPU_RESOURCE_INDEX = 1;
 
 interface PlacedVm {
-  readonly vmIndexOf: VmFacts;
+  readonly facts: VmFacts;
   readonly rules: VmRules;
-  readonly hostIndexOf: number;
+  readonly hostIndex: number;
 }
 
 export interface PlacementCheckerOptions {
@@ -47,7 +47,7 @@ export class PlacementChecker {
   readonly #vmIndexByName: ReadonlyMap<string, number>;
   readonly #affinityRules: readonly VmTie[];
   /** The reason why a host takes no VM at all, by host. */
-  readonly #closedHosts = new Map<string, HostRefusal>();
+  readonly #refusalByClosedHost = new Map<string, HostRefusal>();
   readonly #failoverReserve: FailoverReserveParameters;
   /** Caches the set of suitable hosts, so that VMs with the same requirements share it. */
   readonly #hostMaskCache = new Map<string, Uint8Array>();
@@ -59,41 +59,46 @@ export class PlacementChecker {
     const { hosts, rules } = cluster;
     this.#hosts = hosts;
     for (const host of cluster.quarantined ?? []) {
-      this.#closedHosts.set(host, {
+      this.#refusalByClosedHost.set(host, {
         host,
         rule: 'quarantine',
         reason: 'the host is in quarantine',
       });
     }
-    const leaving = planByEvacuatedHost(hosts, planId, goal);
-    for (const [host, plan] of leaving) {
-      this.#closedHosts.set(host, { host, rule: 'leaving', reason: `${plan} evacuates the host` });
+    const evacuationPlanByHost = planByEvacuatedHost(hosts, planId, goal);
+    for (const [host, plan] of evacuationPlanByHost) {
+      this.#refusalByClosedHost.set(host, {
+        host,
+        rule: 'leaving',
+        reason: `${plan} evacuates the host`,
+      });
     }
     for (const host of cluster.drained ?? []) {
       // This lets a dry run show the plan before the host is opened. A running plan has an id.
       if (goal?.type === 'restore' && planId === '') continue;
       const reason = `the host is drained until: dwcp host restore ${host}`;
-      this.#closedHosts.set(host, { host, rule: 'leaving', name: 'host drain', reason });
+      this.#refusalByClosedHost.set(host, { host, rule: 'leaving', name: 'host drain', reason });
     }
     for (const host of cluster.shuttingDown ?? []) {
       const reason = 'the host is shutting down';
-      this.#closedHosts.set(host, { host, rule: 'leaving', name: 'host shutdown', reason });
+      this.#refusalByClosedHost.set(host, { host, rule: 'leaving', name: 'host shutdown', reason });
     }
     this.#placedVms = hosts.flatMap(({ vms }, host) =>
       vms.map((vm) => ({
-        vmIndexOf: vm,
-        hostIndexOf: host,
+        facts: vm,
+        hostIndex: host,
         rules: rules.get(vm.name) ?? NO_RULES,
       })),
     );
-    this.#vmIndexByName = new Map(this.#placedVms.map(({ vmIndexOf }, at) => [vmIndexOf.name, at]));
+    this.#vmIndexByName = new Map(this.#placedVms.map(({ facts }, at) => [facts.name, at]));
     const affinities = combineAffinityRules(this.#placedVms, hosts);
     this.#affinityRules = affinities.map(({ tie }) => tie);
     const suitableHosts = this.#placedVms.map((placedVm) => this.#suitableHostMask(placedVm));
-    const isProtected = (host: number): boolean =>
-      this.#host(host).reserve && !leaving.has(this.hostName(host));
+    const needsFailoverCapacity = (host: number): boolean =>
+      this.#host(host).reserve && !evacuationPlanByHost.has(this.hostName(host));
     this.#failoverReserve = {
-      protectedHosts: goal?.usesReserve === true ? [] : [...hosts.keys()].filter(isProtected),
+      protectedHosts:
+        goal?.usesReserve === true ? [] : [...hosts.keys()].filter(needsFailoverCapacity),
       mayRestartOn: (vm, host) => suitableHosts[vm]?.[host] === 1 && !this.isClosed(host),
     };
     this.evaluator = new PlacementEvaluator({
@@ -105,7 +110,7 @@ export class PlacementChecker {
         const capacity = [memoryBytes, cpus || Number.MAX_SAFE_INTEGER];
         return { capacity, overloadThresholds: [memoryBytes * safeMemoryFraction, 0] };
       }),
-      vms: this.#placedVms.map((placedVm) => this.#problemVm(placedVm)),
+      vms: this.#placedVms.map((placedVm) => this.#toProblemVm(placedVm)),
       affinities: affinities.map(({ affinity }) => affinity),
       balances: [],
       migrationCosts: {
@@ -122,7 +127,7 @@ export class PlacementChecker {
   }
 
   facts(vm: number): VmFacts {
-    return this.#placedVm(vm).vmIndexOf;
+    return this.#placedVm(vm).facts;
   }
 
   host(name: string): number | undefined {
@@ -135,7 +140,7 @@ export class PlacementChecker {
   }
 
   isClosed(host: number): boolean {
-    return this.#closedHosts.has(this.hostName(host));
+    return this.#refusalByClosedHost.has(this.hostName(host));
   }
 
   /** The operator-defined rules that `vm` violates on its current host. */
@@ -143,7 +148,7 @@ export class PlacementChecker {
     const host = this.evaluator.hostOf(vm);
     const affinities = this.evaluator
       .affinityViolations(vm)
-      .flatMap((violation) => this.#explain(violation, vm, host));
+      .flatMap((violation) => this.#explainViolation(violation, vm, host));
     const own = suitabilityRefusals(this.#placedVm(vm), this.#host(host));
     return [...own.filter(({ rule }) => rule !== 'machine'), ...affinities];
   }
@@ -159,27 +164,31 @@ export class PlacementChecker {
     targets: ReadonlyMap<number, number> = new Map(),
   ): readonly HostRefusal[] {
     const { name } = this.#host(host);
-    const hostRefusal = this.#closedHosts.get(name);
+    const hostRefusal = this.#refusalByClosedHost.get(name);
     const violations = this.evaluator.violationsOn(vm, host);
     const unfixedViolations = violations.filter(
-      (violation) => !this.#isFixed(violation, host, targets),
+      (violation) => !this.#isResolvedByPlan(violation, host, targets),
     );
     const refusals = [
       ...(hostRefusal === undefined ? [] : [hostRefusal]),
-      ...unfixedViolations.flatMap((violation) => this.#explain(violation, vm, host)),
+      ...unfixedViolations.flatMap((violation) => this.#explainViolation(violation, vm, host)),
     ];
     // The failover capacity check is by far the most expensive, so it runs last.
     if (refusals.length > 0) return refusals;
-    const uncoveredHost = hostUncoveredByMigration(this.evaluator, this.#failoverReserve, {
+    const hostLosingFailover = findHostLosingFailover(this.evaluator, this.#failoverReserve, {
       vm,
       host,
     });
-    if (uncoveredHost === undefined) return [];
-    const reason = `if "${this.hostName(uncoveredHost)}" then failed, its VMs would not fit on the other hosts`;
+    if (hostLosingFailover === undefined) return [];
+    const reason = `if "${this.hostName(hostLosingFailover)}" then failed, its VMs would not fit on the other hosts`;
     return [{ host: name, rule: 'reserve', reason }];
   }
 
-  #isFixed(violation: Violation, host: number, targets: ReadonlyMap<number, number>): boolean {
+  #isResolvedByPlan(
+    violation: Violation,
+    host: number,
+    targets: ReadonlyMap<number, number>,
+  ): boolean {
     if (violation.type !== 'together') return false;
     const affinity = this.evaluator.problem.affinities[violation.affinity];
     assert(affinity !== undefined, 'a breach names its tie');
@@ -189,18 +198,18 @@ export class PlacementChecker {
     );
   }
 
-  #explain(violation: Violation, vm: number, host: number): readonly HostRefusal[] {
+  #explainViolation(violation: Violation, vm: number, host: number): readonly HostRefusal[] {
     const placedVm = this.#placedVm(vm);
     const { name } = this.#host(host);
     if (violation.type === 'allowed')
-      return hostRefusals(placedVm.vmIndexOf, placedVm.rules, this.#host(host));
+      return hostRefusals(placedVm.facts, placedVm.rules, this.#host(host));
     if (violation.type === 'room') {
       const free = Math.max(0, this.evaluator.loads.freeCapacity(host, violation.resource));
       if (violation.resource === CPU_RESOURCE_INDEX) {
-        const reason = `the VM has ${placedVm.vmIndexOf.cpus} CPUs, and ${free} are free`;
+        const reason = `the VM has ${placedVm.facts.cpus} CPUs, and ${free} are free`;
         return [{ host: name, rule: 'cpu', reason }];
       }
-      const reason = `the VM needs ${formatBytes(placedVm.vmIndexOf.memoryBytes)}, and ${formatBytes(free)} are free`;
+      const reason = `the VM needs ${formatBytes(placedVm.facts.memoryBytes)}, and ${formatBytes(free)} are free`;
       return [{ host: name, rule: 'room', reason }];
     }
     const affinity = this.#affinityRules[violation.affinity];
@@ -218,23 +227,23 @@ export class PlacementChecker {
     ];
   }
 
-  #problemVm(placedVm: PlacedVm): ProblemVm {
-    const { vmIndexOf, rules, hostIndexOf } = placedVm;
-    const isImmovable = vmIndexOf.held !== null || rules.isPinned;
+  #toProblemVm(placedVm: PlacedVm): ProblemVm {
+    const { facts, rules, hostIndex } = placedVm;
+    const isImmovable = facts.held !== null || rules.isPinned;
     const allowed = isImmovable
-      ? this.#mask(hostIndexOf, (each) => each === this.#host(hostIndexOf))
+      ? this.#cachedHostMask(hostIndex, (each) => each === this.#host(hostIndex))
       : this.#unrefusedHostMask(placedVm);
     return {
-      host: hostIndexOf,
-      needs: [vmIndexOf.memoryBytes, vmIndexOf.cpus],
-      moveCost: vmIndexOf.memoryBytes,
+      host: hostIndex,
+      needs: [facts.memoryBytes, facts.cpus],
+      moveCost: facts.memoryBytes,
       allowed,
       service: 0,
     };
   }
 
   #unrefusedHostMask(placedVm: PlacedVm): Uint8Array {
-    const { refusedBy } = placedVm.vmIndexOf;
+    const { refusedBy } = placedVm.facts;
     const suitableHosts = this.#suitableHostMask(placedVm);
     if (refusedBy === undefined) return suitableHosts;
     return suitableHosts.map((isSuitable, host) =>
@@ -244,15 +253,18 @@ export class PlacementChecker {
 
   #suitableHostMask(placedVm: PlacedVm): Uint8Array {
     const requirements = [
-      placedVm.vmIndexOf.machine,
-      placedVm.vmIndexOf.cpu,
+      placedVm.facts.machine,
+      placedVm.facts.cpu,
       placedVm.rules.requires,
       placedVm.rules.near,
     ];
-    return this.#mask(requirements, (host) => suitabilityRefusals(placedVm, host).length === 0);
+    return this.#cachedHostMask(
+      requirements,
+      (host) => suitabilityRefusals(placedVm, host).length === 0,
+    );
   }
 
-  #mask(requirements: unknown, isAllowed: (host: HostFacts) => boolean): Uint8Array {
+  #cachedHostMask(requirements: unknown, isAllowed: (host: HostFacts) => boolean): Uint8Array {
     const key = JSON.stringify(requirements);
     const mask =
       this.#hostMaskCache.get(key) ??
@@ -275,12 +287,9 @@ export class PlacementChecker {
 }
 
 /** Why a host does not suit a VM, whether or not the VM may move now. */
-function suitabilityRefusals(
-  { vmIndexOf, rules }: PlacedVm,
-  host: HostFacts,
-): readonly HostRefusal[] {
+function suitabilityRefusals({ facts, rules }: PlacedVm, host: HostFacts): readonly HostRefusal[] {
   return hostRefusals(
-    { ...vmIndexOf, held: null, refusedBy: undefined },
+    { ...facts, held: null, refusedBy: undefined },
     { ...rules, isPinned: false },
     host,
   );
@@ -299,8 +308,8 @@ function planByEvacuatedHost(
   const yieldsToThisPlan = ({ id, into }: RunningPlan): boolean =>
     planId !== '' && id > planId && own !== null && into.includes(own);
   const plans = hosts.flatMap(({ plans }) => plans).filter((plan) => !yieldsToThisPlan(plan));
-  const leaving = new Map<string, string>(
+  const evacuationPlanByHost = new Map<string, string>(
     plans.flatMap(({ id, leaving }) => leaving.map((host) => [host, `plan ${id}`])),
   );
-  return own === null ? leaving : leaving.set(own, 'this plan');
+  return own === null ? evacuationPlanByHost : evacuationPlanByHost.set(own, 'this plan');
 }

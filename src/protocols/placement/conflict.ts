@@ -23,16 +23,16 @@ export function smallestConflictingRuleSet(refusals: readonly HostRefusal[]): re
     ...new Map([...ruleNamesByHost.values()].map((names) => [names.join(), names])).values(),
   ];
   let smallestSet = [...new Set(distinctRuleSets.flat())];
-  let tries = 0;
-  const extend = (chosenRules: string[]): void => {
-    tries += 1;
-    if (chosenRules.length >= smallestSet.length || tries > SEARCH_STEPS_MAX) return;
+  let searchSteps = 0;
+  const extendRuleSet = (chosenRules: string[]): void => {
+    searchSteps += 1;
+    if (chosenRules.length >= smallestSet.length || searchSteps > SEARCH_STEPS_MAX) return;
     const uncoveredRuleSet = distinctRuleSets.find(
       (names) => !names.some((name) => chosenRules.includes(name)),
     );
     if (uncoveredRuleSet === undefined) smallestSet = chosenRules;
-    else for (const name of uncoveredRuleSet) extend([...chosenRules, name]);
+    else for (const name of uncoveredRuleSet) extendRuleSet([...chosenRules, name]);
   };
-  extend([]);
+  extendRuleSet([]);
   return smallestSet.sort();
 }

@@ -46,7 +46,7 @@ export class PlacementEvaluator {
       }
       for (const vm of affinity.type === 'near' ? affinity.others : []) {
         memberships[vm]?.push({ counts, affinity: index, isNearTarget: true });
-        counts.countOther(this.hostOf(vm), 1);
+        counts.adjustNearTargetCount(this.hostOf(vm), 1);
       }
       this.#affinityViolationCount += counts.violationCount;
     }
@@ -77,13 +77,13 @@ export class PlacementEvaluator {
     this.#migrationTally.recordMigration(vm, from, host);
     this.loads.change(vm, from, -1);
     this.loads.change(vm, host, 1);
-    for (const { counts, isNearTarget } of this.#partsOf(vm)) {
+    for (const { counts, isNearTarget } of this.#membershipsOf(vm)) {
       const { zones } = counts.affinity;
       if (zones[from] === zones[host]) continue;
       this.#affinityViolationCount -= counts.violationCount;
       if (isNearTarget) {
-        counts.countOther(from, -1);
-        counts.countOther(host, 1);
+        counts.adjustNearTargetCount(from, -1);
+        counts.adjustNearTargetCount(host, 1);
       } else {
         counts.count(from, -1);
         counts.count(host, 1);
@@ -92,7 +92,7 @@ export class PlacementEvaluator {
     }
   }
 
-  /** A fast necessary check: if this returns false, `violations` refuses the move too. */
+  /** A fast necessary check: if this returns false, `violationsOn` refuses the move too. */
   mayFit(vm: number, host: number): boolean {
     return this.#vm(vm).allowed?.[host] !== 0 && this.loads.fits(vm, host);
   }
@@ -101,7 +101,7 @@ export class PlacementEvaluator {
   violationsOn(vm: number, host: number): readonly Violation[] {
     const from = this.hostOf(vm);
     const violations: Violation[] = this.#vm(vm).allowed?.[host] === 0 ? [{ type: 'allowed' }] : [];
-    const memberships = this.#partsOf(vm);
+    const memberships = this.#membershipsOf(vm);
     const before = memberships.map(({ counts }) => counts.violationCount);
     this.move(vm, host);
     for (const resource of this.problem.resources.keys()) {
@@ -124,7 +124,7 @@ export class PlacementEvaluator {
 
   /** The ties (affinity rules) that `vm` violates on its current host. */
   affinityViolations(vm: number): readonly Violation[] {
-    return this.#partsOf(vm)
+    return this.#membershipsOf(vm)
       .filter(
         ({ counts, isNearTarget }) =>
           !isNearTarget && counts.contributesToViolation(this.hostOf(vm)),
@@ -132,7 +132,7 @@ export class PlacementEvaluator {
       .map(({ counts, affinity }) => ({ type: counts.affinity.type, affinity }));
   }
 
-  #partsOf(vm: number): readonly AffinityMembership[] {
+  #membershipsOf(vm: number): readonly AffinityMembership[] {
     return this.#membershipsByVm[vm] as readonly AffinityMembership[];
   }
 

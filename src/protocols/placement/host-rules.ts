@@ -31,8 +31,8 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
  */
 function machineRefusals(vm: VmFacts, host: HostFacts): readonly RefusalReason[] {
   return Object.entries(vm.machine).flatMap(([property, needed]) => {
-    const hostValue = host.machine[property];
-    if (hostValue === undefined || hostValue.includes(needed)) return [];
+    const supportedValues = host.machine[property];
+    if (supportedValues === undefined || supportedValues.includes(needed)) return [];
     // Ignore a different CPU model if the host reports its CPU features, which are compared
     // instead. A newer CPU is fine, because QEMU can hide its extra features.
     if (property === 'processor' && offeredCpuFeatures(vm, host) !== undefined) return [];
@@ -43,12 +43,14 @@ function machineRefusals(vm: VmFacts, host: HostFacts): readonly RefusalReason[]
 function cpuRefusals(vm: VmFacts, host: HostFacts): readonly RefusalReason[] {
   const offered = offeredCpuFeatures(vm, host);
   if (vm.cpu === undefined || offered === undefined) return [];
-  const hostValue = new Set(offered);
-  const missing = vm.cpu.features.filter((feature) => !hostValue.has(feature));
+  const offeredFeatures = new Set(offered);
+  const missing = vm.cpu.features.filter((feature) => !offeredFeatures.has(feature));
   if (missing.length === 0) return [];
   const [accelerator] = vm.cpu.kind.split(' ');
   const missingText =
-    hostValue.size === 0 ? `accelerator ${accelerator}` : `CPU features ${missing.join(', ')}`;
+    offeredFeatures.size === 0
+      ? `accelerator ${accelerator}`
+      : `CPU features ${missing.join(', ')}`;
   return [{ rule: 'machine', reason: `that host lacks the ${missingText}` }];
 }
 
@@ -78,12 +80,12 @@ function labelRefusals({ requires }: VmRules, { labels }: HostFacts): readonly R
 
 function latencyRefusals({ near }: VmRules, host: HostFacts): readonly RefusalReason[] {
   return Object.entries(near).flatMap(([peer, rttMsMax]) => {
-    const hostValue = peer === host.name ? 0 : host.roundTripsMs[peer];
-    if (hostValue !== undefined && hostValue <= rttMsMax) return [];
+    const rttMs = peer === host.name ? 0 : host.roundTripsMs[peer];
+    if (rttMs !== undefined && rttMs <= rttMsMax) return [];
     const latencyText =
-      hostValue === undefined
+      rttMs === undefined
         ? 'the round-trip time is unknown'
-        : `the round-trip time is ${hostValue.toFixed(1)} ms`;
+        : `the round-trip time is ${rttMs.toFixed(1)} ms`;
     const name = `near ${peer}=${rttMsMax}ms`;
     return [
       {

@@ -29,8 +29,8 @@ export function balancedMemoryFraction({ hosts }: Cluster): number {
 }
 
 /**
- * Chooses migrations that balance memory use. As a side effect, the placement in `judge.evaluator`
- * is updated as if they had happened.
+ * Chooses migrations that balance memory use. As a side effect, the placement in
+ * `checker.evaluator` is updated as if they had happened.
  */
 export function* balanceMemory(
   checker: PlacementChecker,
@@ -47,19 +47,19 @@ export function* balanceMemory(
     const hostsFullestFirst = [...cluster.hosts.keys()].sort(
       (a, b) => memoryFractionOf(b) - memoryFractionOf(a),
     );
-    const fullest = hostsFullestFirst.find((host) => !settledHosts.has(host));
-    if (fullest === undefined) break;
+    const fullestHost = hostsFullestFirst.find((host) => !settledHosts.has(host));
+    if (fullestHost === undefined) break;
     yield;
     const best = bestMigration(
       checker,
-      [...(vmsByHost[fullest] ?? [])],
+      [...(vmsByHost[fullestHost] ?? [])],
       hostsFullestFirst.slice(-TARGET_HOSTS_MAX),
     );
     if (best === null) {
-      settledHosts.add(fullest);
+      settledHosts.add(fullestHost);
       continue;
     }
-    vmsByHost[fullest]?.delete(best.vm);
+    vmsByHost[fullestHost]?.delete(best.vm);
     vmsByHost[best.host]?.add(best.vm);
     evaluator.move(best.vm, best.host);
     migrations.push(best);

@@ -28,8 +28,8 @@ export class MigrationTally {
   recordMigration(vm: number, from: number, to: number): void {
     this.#cost += this.#costAt(vm, to) - this.#costAt(vm, from);
     const entry = this.#problem.vms[vm];
-    if (entry?.host === from) this.#count(entry.service, 1);
-    if (entry?.host === to) this.#count(entry.service, -1);
+    if (entry?.host === from) this.#adjustMigratedCount(entry.service, 1);
+    if (entry?.host === to) this.#adjustMigratedCount(entry.service, -1);
   }
 
   #costAt(vm: number, host: number): number {
@@ -40,7 +40,7 @@ export class MigrationTally {
     return entry.moveCost * migrationCosts.perVm + hostPairCost;
   }
 
-  #count(service: number, delta: 1 | -1): void {
+  #adjustMigratedCount(service: number, delta: 1 | -1): void {
     const migratedCount = this.#migratedCountByService[service] as number;
     const counts = this.#servicesByMigratedCount;
     counts[migratedCount] = (counts[migratedCount] as number) - 1;

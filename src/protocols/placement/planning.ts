@@ -6,7 +6,7 @@ import type {
   PlannedMove,
   StayingVm,
 } from '../../ports/placement.ts';
-import { atOnce, type InterruptibleWork } from '../../util/slices.ts';
+import { type InterruptibleWork, runToCompletion } from '../../util/slices.ts';
 import { PlacementChecker } from './checker.ts';
 import { costAfterAssignment, type HostAssignment, orderLegally } from './choices.ts';
 import type { Cluster, MigrationRoute } from './cluster.ts';
@@ -35,7 +35,7 @@ const NON_CONVERGING_DURATION_MS = 1e9;
  * of the responding hosts knows.
  */
 export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
-  return atOnce(planInterruptibly(goal, cluster));
+  return runToCompletion(planInterruptibly(goal, cluster));
 }
 
 export function* planInterruptibly(
@@ -68,7 +68,7 @@ export function planFromAssignments(
 ): PlannedSteps {
   const planner = new Planner(checkerFor(goal, cluster), cluster, goal);
   planner.adoptAssignments(assignments);
-  return atOnce(planner.finish());
+  return runToCompletion(planner.finish());
 }
 
 export function checkerFor(goal: PlanGoal, cluster: Cluster): PlacementChecker {
@@ -81,7 +81,7 @@ class Planner {
   readonly #checker: PlacementChecker;
   readonly #cluster: Cluster;
   readonly #goal: PlanGoal;
-  readonly #demands: DemandEstimator;
+  readonly #demandEstimator: DemandEstimator;
   #assignments: readonly HostAssignment[] = [];
   #stayingVms: readonly StayingVm[] = [];
   /**
@@ -93,31 +93,31 @@ class Planner {
     this.#checker = checker;
     this.#cluster = cluster;
     this.#goal = goal;
-    this.#demands = new DemandEstimator(cluster, goal.assumedBytesPerSec);
+    this.#demandEstimator = new DemandEstimator(cluster, goal.assumedBytesPerSec);
   }
 
   /** Places the largest VMs first, because small VMs can fill the gaps that remain. */
   *evacuate(from: number): InterruptibleWork<void> {
     const checker = this.#checker;
-    const residentVms = this.#vms().filter((vm) => checker.evaluator.hostOf(vm) === from);
+    const residentVms = this.#vmIndexes().filter((vm) => checker.evaluator.hostOf(vm) === from);
     residentVms.sort((one, other) => {
       const [a, b] = [checker.facts(one), checker.facts(other)];
       return b.memoryBytes - a.memoryBytes || b.dirtyBytesPerSec - a.dirtyBytesPerSec;
     });
     for (const vm of residentVms) {
-      if (!this.#hasMoved(vm)) this.#moveAway(vm);
+      if (!this.#hasMoved(vm)) this.#assignToOtherHost(vm);
       yield;
     }
     if (this.#stayingVms.length === 0) return;
     const migratedVms = new Set(this.#assignments.map(({ vm }) => vm));
-    this.#rewind();
-    const movable: number[] = [];
+    this.#restoreOriginalPlacement();
+    const movableVms: number[] = [];
     for (const vm of residentVms) {
-      if (migratedVms.has(vm) || this.#bestAssignment(vm) !== undefined) movable.push(vm);
+      if (migratedVms.has(vm) || this.#bestAssignment(vm) !== undefined) movableVms.push(vm);
       yield;
     }
-    if (movable.length > migratedVms.size)
-      this.#assignments = (yield* searchRepacking(checker, movable)) ?? this.#assignments;
+    if (movableVms.length > migratedVms.size)
+      this.#assignments = (yield* searchRepacking(checker, movableVms)) ?? this.#assignments;
   }
 
   /** Adopts the given migrations. For an evacuation, also explains why each remaining VM stays. */
@@ -125,19 +125,19 @@ class Planner {
     this.#applyAssignments(assignments);
     if (this.#goal.type !== 'evacuate') return;
     const from = this.#checker.host(this.#goal.subject);
-    for (const vm of this.#vms())
-      if (this.#checker.evaluator.hostOf(vm) === from) this.#moveAway(vm);
+    for (const vm of this.#vmIndexes())
+      if (this.#checker.evaluator.hostOf(vm) === from) this.#assignToOtherHost(vm);
   }
 
   /** Migrates the VM only if it violates a rule or another host is cheaper. */
   place(vm: number): void {
     const checker = this.#checker;
-    if (checker.violations(vm).length > 0) return this.#moveAway(vm);
+    if (checker.violations(vm).length > 0) return this.#assignToOtherHost(vm);
     const best = this.#bestAssignment(vm);
-    const staying = { vm, host: checker.evaluator.hostOf(vm) };
+    const currentAssignment = { vm, host: checker.evaluator.hostOf(vm) };
     if (
       best !== undefined &&
-      costAfterAssignment(checker, best) < costAfterAssignment(checker, staying)
+      costAfterAssignment(checker, best) < costAfterAssignment(checker, currentAssignment)
     )
       this.#applyAssignments([best]);
   }
@@ -147,7 +147,7 @@ class Planner {
     const checker = this.#checker;
     const vmsElsewhere = names
       .flatMap((name) => checker.vm(name) ?? [])
-      .filter((vm) => this.#origin(vm) !== host);
+      .filter((vm) => this.#originalHostOf(vm) !== host);
     // The members of an affinity group may return one by one.
     const targets = new Map(vmsElsewhere.map((vm) => [vm, host]));
     for (const vm of vmsElsewhere) {
@@ -168,12 +168,12 @@ class Planner {
   /** Fixes rule violations first, then balances the load. */
   *rebalance(): InterruptibleWork<void> {
     const isMisplaced = (vm: number): boolean => this.#checker.violations(vm).length > 0;
-    for (const vm of this.#vms()) {
-      if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#moveAway(vm);
+    for (const vm of this.#vmIndexes()) {
+      if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#assignToOtherHost(vm);
       yield;
     }
-    const balancing = yield* balanceMemory(this.#checker, this.#cluster);
-    this.#assignments = [...this.#assignments, ...balancing];
+    const balancingAssignments = yield* balanceMemory(this.#checker, this.#cluster);
+    this.#assignments = [...this.#assignments, ...balancingAssignments];
     this.#stayingVms = this.#stayingVms.filter(({ vm }) => isMisplaced(this.#checker.vm(vm) ?? 0));
   }
 
@@ -182,11 +182,11 @@ class Planner {
    * or with a deadline the shortest, which gets the most VMs out in time.
    */
   *finish(): InterruptibleWork<PlannedSteps> {
-    this.#rewind();
+    this.#restoreOriginalPlacement();
     const durationSortSign = this.#goal.withinMs === undefined ? -1 : 1;
     const ranked = this.#assignments
       .map((assignment) => {
-        const { weight } = this.#demands.demandOf(this.#routeOf(assignment));
+        const { weight } = this.#demandEstimator.demandOf(this.#routeOf(assignment));
         return { ...assignment, weight, lengthMs: this.#durationMs(assignment) };
       })
       .sort((a, b) => b.weight - a.weight || durationSortSign * (a.lengthMs - b.lengthMs));
@@ -205,7 +205,7 @@ class Planner {
     };
   }
 
-  #moveAway(vm: number): void {
+  #assignToOtherHost(vm: number): void {
     const best = this.#bestAssignment(vm);
     const assignments = best === undefined ? this.#assignAffinityGroup(vm) : [best];
     if (assignments !== null) return this.#applyAssignments(assignments);
@@ -252,7 +252,7 @@ class Planner {
     const { evaluator } = this.#checker;
     evaluator.move(vm, host);
     const violatesSpread = evaluator.affinityViolations(vm).some(({ type }) => type === 'spread');
-    evaluator.move(vm, this.#origin(vm));
+    evaluator.move(vm, this.#originalHostOf(vm));
     return !violatesSpread;
   }
 
@@ -285,8 +285,9 @@ class Planner {
     this.#assignments = [...this.#assignments, ...assignments];
   }
 
-  #rewind(): void {
-    for (const { vm } of this.#assignments) this.#checker.evaluator.move(vm, this.#origin(vm));
+  #restoreOriginalPlacement(): void {
+    for (const { vm } of this.#assignments)
+      this.#checker.evaluator.move(vm, this.#originalHostOf(vm));
   }
 
   /**
@@ -294,8 +295,8 @@ class Planner {
    * to be as fast as the host's best link; otherwise no migration would ever use and measure it.
    */
   #durationMs(assignment: HostAssignment): number {
-    const demand = this.#demands.demandOf(this.#routeOf(assignment));
-    const links = this.#cluster.hosts[this.#origin(assignment.vm)]?.links ?? [];
+    const demand = this.#demandEstimator.demandOf(this.#routeOf(assignment));
+    const links = this.#cluster.hosts[this.#originalHostOf(assignment.vm)]?.links ?? [];
     const best = Math.max(0, ...links.map(({ bytesPerSec }) => bytesPerSec));
     const rate =
       demand.link === null ? best || NOMINAL_BYTES_PER_SEC : uncontendedBytesPerSec(demand);
@@ -304,23 +305,23 @@ class Planner {
 
   #routeOf({ vm, host }: HostAssignment): MigrationRoute {
     const checker = this.#checker;
-    const from = checker.hostName(this.#origin(vm));
+    const from = checker.hostName(this.#originalHostOf(vm));
     return { vm: checker.facts(vm).name, from, to: checker.hostName(host) };
   }
 
-  #vms(): readonly number[] {
+  #vmIndexes(): readonly number[] {
     return [...this.#checker.evaluator.problem.vms.keys()];
   }
 
   #otherHosts(vm: number): readonly number[] {
-    return [...this.#cluster.hosts.keys()].filter((host) => host !== this.#origin(vm));
+    return [...this.#cluster.hosts.keys()].filter((host) => host !== this.#originalHostOf(vm));
   }
 
-  #origin(vm: number): number {
+  #originalHostOf(vm: number): number {
     return this.#checker.evaluator.problem.vms[vm]?.host ?? 0;
   }
 
   #hasMoved(vm: number): boolean {
-    return this.#checker.evaluator.hostOf(vm) !== this.#origin(vm);
+    return this.#checker.evaluator.hostOf(vm) !== this.#originalHostOf(vm);
   }
 }

@@ -19,7 +19,7 @@ export interface Resource {
    * migrations are over.
    */
   readonly isTransient: boolean;
-  /** The cost of each unit that a host uses above its overload threshold, `ProblemHost.safety`. */
+  /** The cost of each unit that a host uses above its overload threshold. */
   readonly loadWeight: number;
 }
 

@@ -36,7 +36,7 @@ export function hostsWithoutFailover(
     const displacedVms = vmsByHost[failedHost] ?? [];
     displacedVms.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
     let backtracks = 0;
-    const fitFrom = (at: number): boolean => {
+    const canFitVmsFrom = (at: number): boolean => {
       const vm = displacedVms[at];
       if (vm === undefined) return true;
       return targets.some((host) => {
@@ -52,13 +52,13 @@ export function hostsWithoutFailover(
         );
         if (remainingCapacity.some((amount) => amount < 0)) return false;
         freeByHost[host] = remainingCapacity;
-        const fits = fitFrom(at + 1);
+        const fits = canFitVmsFrom(at + 1);
         freeByHost[host] = freeCapacity;
         if (!fits) backtracks += 1;
         return fits;
       });
     };
-    return !fitFrom(0);
+    return !canFitVmsFrom(0);
   });
 }
 
@@ -66,7 +66,7 @@ export function hostsWithoutFailover(
  * The host that would lose its failover capacity if `vm` migrated to `host`, or undefined. A
  * shortage that another host already had does not forbid the migration.
  */
-export function hostUncoveredByMigration(
+export function findHostLosingFailover(
   evaluator: PlacementEvaluator,
   parameters: FailoverReserveParameters,
   { vm, host }: { readonly vm: number; readonly host: number },

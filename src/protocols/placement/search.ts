@@ -14,24 +14,24 @@ export class LocalSearch {
   readonly #movableVms: readonly number[];
   readonly #hostCount: number;
 
-  /** `movable` are the VMs that the search may touch; default all. */
-  constructor(evaluator: PlacementEvaluator, random: SeededStream, movable?: readonly number[]) {
+  /** `movableVms` are the VMs that the search may touch; default all. */
+  constructor(evaluator: PlacementEvaluator, random: SeededStream, movableVms?: readonly number[]) {
     const { vms, hosts } = evaluator.problem;
     this.#evaluator = evaluator;
     this.#random = random;
-    this.#movableVms = movable ?? [...vms.keys()];
+    this.#movableVms = movableVms ?? [...vms.keys()];
     this.#hostCount = hosts.length;
   }
 
   run(steps: number): void {
     if (this.#movableVms.length === 0 || this.#hostCount < 2) return;
     for (let step = 0; step < steps; step += 1) {
-      if (step % STEPS_PER_SWAP === 0) this.#swap();
-      else this.#shift();
+      if (step % STEPS_PER_SWAP === 0) this.#tryRandomSwap();
+      else this.#tryRandomReassignment();
     }
   }
 
-  #shift(): void {
+  #tryRandomReassignment(): void {
     const evaluator = this.#evaluator;
     const vm = this.#randomMovableVm();
     const host = this.#random.below(this.#hostCount);
@@ -42,7 +42,7 @@ export class LocalSearch {
     if (this.#isWorse(violationCount, cost)) evaluator.move(vm, from);
   }
 
-  #swap(): void {
+  #tryRandomSwap(): void {
     const evaluator = this.#evaluator;
     const one = this.#randomMovableVm();
     const other = this.#randomMovableVm();

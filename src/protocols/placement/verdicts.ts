@@ -29,9 +29,9 @@ export function rankHosts(
       cost: costAfterAssignment(checker, { vm, host }),
     };
   });
-  const isRefused = ({ refusals }: HostVerdict): number => Math.min(1, refusals.length);
+  const refusalSortKey = ({ refusals }: HostVerdict): number => Math.min(1, refusals.length);
   return hostVerdicts.sort(
-    (a, b) => isRefused(a) - isRefused(b) || a.cost - b.cost || a.loadShare - b.loadShare,
+    (a, b) => refusalSortKey(a) - refusalSortKey(b) || a.cost - b.cost || a.loadShare - b.loadShare,
   );
 }
 

@@ -15,25 +15,25 @@ export function handToStateMachine(state: ReplicaState): void {
   for (;;) {
     const end = Math.min(state.commit, log.stableIndex, nextSnapshotIndex(state));
     const availableBytes = limits.applyingBytes - state.applyingBytes;
-    if (state.dispatchedIndex >= end || availableBytes <= 0) return;
-    const entries = log.slice(state.dispatchedIndex + 1, end, availableBytes);
+    if (state.applyingIndex >= end || availableBytes <= 0) return;
+    const entries = log.slice(state.applyingIndex + 1, end, availableBytes);
     let bytes = 0;
     for (const entry of entries) bytes += entryBytes(entry);
-    state.dispatchedIndex += entries.length;
+    state.applyingIndex += entries.length;
     state.applyingBytes += bytes;
-    state.applyingBatches.push({ index: state.dispatchedIndex, bytes });
+    state.applyingBatches.push({ index: state.applyingIndex, bytes });
     state.emit({ type: 'apply', entries });
     const snapshotInterval = limits.snapshotEveryEntries;
     if (
       snapshotInterval > 0 &&
-      state.dispatchedIndex % snapshotInterval === 0 &&
+      state.applyingIndex % snapshotInterval === 0 &&
       state.pendingSnapshotIndex === null
     ) {
-      state.pendingSnapshotIndex = state.dispatchedIndex;
-      const term = log.termAt(state.dispatchedIndex);
+      state.pendingSnapshotIndex = state.applyingIndex;
+      const term = log.termAt(state.applyingIndex);
       assert(term !== null, 'the entry passed to the state machine is in the log');
-      const configuration = state.configurations.at(state.dispatchedIndex);
-      state.emit({ type: 'takeSnapshot', index: state.dispatchedIndex, term, configuration });
+      const configuration = state.configurations.at(state.applyingIndex);
+      state.emit({ type: 'takeSnapshot', index: state.applyingIndex, term, configuration });
     }
   }
 }
@@ -41,11 +41,11 @@ export function handToStateMachine(state: ReplicaState): void {
 function nextSnapshotIndex(state: ReplicaState): LogIndex {
   const snapshotInterval = state.limits.snapshotEveryEntries;
   if (snapshotInterval === 0) return Number.POSITIVE_INFINITY;
-  return (Math.floor(state.dispatchedIndex / snapshotInterval) + 1) * snapshotInterval;
+  return (Math.floor(state.applyingIndex / snapshotInterval) + 1) * snapshotInterval;
 }
 
 export function onApplied(state: ReplicaState, index: LogIndex): void {
-  assert(index <= state.dispatchedIndex, 'only entries passed to the state machine are applied');
+  assert(index <= state.applyingIndex, 'only entries passed to the state machine are applied');
   if (index <= state.appliedIndex) return;
   state.appliedIndex = index;
   while ((state.applyingBatches[0]?.index ?? Number.POSITIVE_INFINITY) <= index) {

@@ -44,7 +44,7 @@ export class DiskQueue {
   readonly #pendingWrites: IssuedWrite[] = [];
   readonly #pendingChunkEffects: Effect[] = [];
 
-  get oldestSinceUs(): number | null {
+  get oldestWriteIssuedAtUs(): number | null {
     return this.#pendingWrites[0]?.issuedAtUs ?? null;
   }
 
@@ -62,7 +62,7 @@ export class DiskQueue {
       this.#firstDirtyIndex = Math.min(this.#firstDirtyIndex, index);
   }
 
-  install(snapshot: Snapshot): void {
+  queueSnapshotInstall(snapshot: Snapshot): void {
     for (const write of this.#pendingWrites) write.lastIndex = 0;
     this.#firstDirtyIndex = null;
     this.#snapshotToInstall = snapshot;
@@ -73,7 +73,7 @@ export class DiskQueue {
     offset: number,
     data: Uint8Array,
     nowUs: number,
-    completes: boolean,
+    isLastChunk: boolean,
   ): void {
     this.#issuedToken += 1;
     const token = this.#issuedToken;
@@ -82,13 +82,13 @@ export class DiskQueue {
       issuedAtUs: nowUs,
       lastIndex: 0,
       installedSnapshot: null,
-      completedSnapshot: completes ? snapshot : null,
+      completedSnapshot: isLastChunk ? snapshot : null,
     });
     this.#pendingChunkEffects.push({ type: 'persistSnapshotChunk', token, snapshot, offset, data });
   }
 
   /** Whether this step has anything to write. */
-  get hasPendingWrites(): boolean {
+  get hasUnissuedWrites(): boolean {
     return this.#needsPersist || this.#pendingChunkEffects.length > 0;
   }
 
@@ -127,7 +127,7 @@ export class DiskQueue {
     effects.push(persist);
   }
 
-  tokenFor(durability: 'none' | 'term' | 'all'): number | null {
+  writeTokenToAwait(durability: 'none' | 'term' | 'all'): number | null {
     if (durability === 'none') return null;
     const token = durability === 'term' ? this.#termWriteToken : this.#issuedToken;
     return token > this.#durableToken ? token : null;

@@ -12,7 +12,11 @@ import { coversLostTail } from './damage.ts';
 import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './data.ts';
 import { dropForwardedReads } from './reads/read-drop.ts';
 import { expireForwardedReads } from './reads/read-index.ts';
-import { armHeartbeat, beginHeartbeatRound, quorumContactUs } from './replication/heartbeat.ts';
+import {
+  armHeartbeatTimer,
+  beginHeartbeatRound,
+  lastQuorumContactUs,
+} from './replication/heartbeat.ts';
 import { appendAsLeader, syncPeersWithConfiguration } from './replication/leader-log.ts';
 import { replicateToAll } from './replication/replication.ts';
 import { becomeFollower } from './role.ts';
@@ -36,10 +40,10 @@ export function electionStateOf(state: ReplicaState): ElectionState | undefined 
 }
 
 export function onElectionTimer(state: ReplicaState): void {
-  state.electionTimerFired();
+  state.markElectionTimerFired();
   if (state.role === 'leader') return;
   expireForwardedReads(state);
-  if (state.nowUs < state.electionDeadlineUs) return state.armElection();
+  if (state.nowUs < state.electionDeadlineUs) return state.armElectionTimer();
   if (mayStartElection(state)) return startPreVote(state);
   state.drawElectionTimeout();
 }
@@ -128,7 +132,7 @@ function tallyVotes(state: ReplicaState): void {
 }
 
 /** The votes that a candidate has collected, and what decides how they count. */
-interface Tally extends Pick<ReplicaState, 'configuration' | 'lostTailEnd'> {
+interface VoteTally extends Pick<ReplicaState, 'configuration' | 'lostTailEnd'> {
   readonly votes: ReadonlyMap<number, boolean>;
   readonly damagedPreVoters: ReadonlySet<number>;
 }
@@ -138,7 +142,7 @@ interface Tally extends Pick<ReplicaState, 'configuration' | 'lostTailEnd'> {
  * voter that lost the end of its log to corruption, then all voters must agree. The same holds if
  * the candidate itself lost the end of its log.
  */
-export function preVoteResult(tally: Tally): VoteResult | 'unanimous' {
+export function preVoteResult(tally: VoteTally): VoteResult | 'unanimous' {
   const { configuration, votes, damagedPreVoters, lostTailEnd } = tally;
   if (lostTailEnd === null) {
     const intactVotes = [...votes].filter(([id]) => !damagedPreVoters.has(id));
@@ -156,7 +160,7 @@ function electionResult(state: ReplicaState): VoteResult {
   return isUnanimous(state) ? 'won' : 'pending';
 }
 
-function isUnanimous({ configuration, votes }: Tally): boolean {
+function isUnanimous({ configuration, votes }: VoteTally): boolean {
   return voterSetsOf(configuration)
     .flat()
     .every((id) => votes.get(id) === true);
@@ -165,11 +169,11 @@ function isUnanimous({ configuration, votes }: Tally): boolean {
 function becomeLeader(state: ReplicaState): void {
   state.votes.clear();
   state.peers.clear();
-  state.leaseRevoked = false;
+  state.isReadLeaseRevoked = false;
   state.lastActivityUs = state.nowUs;
   state.quiescenceEndUs = null;
   state.uncommittedBytes = 0;
-  state.reads.newTerm();
+  state.reads.resetForNewTerm();
   state.changeRole('leader', state.id, 'elected');
   if (state.leadershipTransfer !== null) {
     const { to } = state.leadershipTransfer;
@@ -189,7 +193,7 @@ function becomeLeader(state: ReplicaState): void {
   appendAsLeader(state, { kind: 'noop' });
   replicateToAll(state);
   beginHeartbeatRound(state);
-  armHeartbeat(state);
+  armHeartbeatTimer(state);
 }
 
 // Voting -----------------------------------------------------------------------------------------
@@ -197,7 +201,7 @@ function becomeLeader(state: ReplicaState): void {
 /** Leader stickiness: true while we believe that a leader is alive, so candidates are rejected. */
 export function believesLeaderAlive(state: ReplicaState): boolean {
   const lastContactUs =
-    state.role === 'leader' ? quorumContactUs(state) : state.lastLeaderContactUs;
+    state.role === 'leader' ? lastQuorumContactUs(state) : state.lastLeaderContactUs;
   return state.nowUs - lastContactUs < state.timing.electionUs;
 }
 

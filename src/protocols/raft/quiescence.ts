@@ -94,12 +94,15 @@ export function recordPeerQuiescence(
 export function quiesceIfAccepted(state: ReplicaState): void {
   const { restUs, heartbeatUs } = state.timing;
   if (restUs === undefined || state.quiescenceEndUs !== null || !isLeaderIdle(state)) return;
-  const quorumUs = quorumValue(state.configuration, (id) =>
+  const quorumQuiescenceEndUs = quorumValue(state.configuration, (id) =>
     id === state.id ? state.nowUs + restUs : (state.peers.get(id)?.quiescenceEndUs ?? 0),
   );
-  const latestUs = Math.min(quorumUs, ...reachablePeers(state).map((peer) => peer.quiescenceEndUs));
+  const heartbeatDeadlineUs = Math.min(
+    quorumQuiescenceEndUs,
+    ...reachablePeers(state).map((peer) => peer.quiescenceEndUs),
+  );
   // At a multiple of the interval, the process wakes once for this and its other periodic work.
-  const atUs = Math.floor(latestUs / restUs) * restUs;
+  const atUs = Math.floor(heartbeatDeadlineUs / restUs) * restUs;
   if (atUs <= state.nowUs + heartbeatUs) return;
   state.quiescenceEndUs = atUs;
   state.emit({ type: 'setTimer', id: 'heartbeat', atUs });
@@ -122,7 +125,7 @@ export function acceptQuiescence(
     return { isResting: false };
   state.lastLeaderContactUs = state.nowUs + restUs;
   state.electionDeadlineUs = state.lastLeaderContactUs + state.electionTimeoutUs;
-  state.armElection();
+  state.armElectionTimer();
   return { isResting: true };
 }
 

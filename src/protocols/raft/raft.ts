@@ -42,13 +42,13 @@ export function createRaft(options: RaftOptions): Raft {
 /** Keeps `logTailOf` out of the public interface. */
 const stateByRaft = new WeakMap<Raft, ReplicaState>();
 
-export interface RaftTail extends Pick<ReplicaState['log'], 'lastTerm' | 'lastIndex'> {
+export interface RaftLogTail extends Pick<ReplicaState['log'], 'lastTerm' | 'lastIndex'> {
   readonly entries: readonly Entry[];
   readonly election: ElectionState | undefined;
 }
 
 /** The entries after an index, committed or not. None if they were compacted away. */
-export function logTailOf(raft: Raft, afterIndex: number): RaftTail {
+export function logTailOf(raft: Raft, afterIndex: number): RaftLogTail {
   const state = stateByRaft.get(raft);
   assert(state !== undefined, 'the raft comes from createRaft');
   const { log } = state;

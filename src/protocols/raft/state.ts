@@ -90,7 +90,7 @@ export class ReplicaState {
    * The last index passed to the state machine. `applyingBatches` lists the batches that are not applied
    * yet.
    */
-  dispatchedIndex: LogIndex;
+  applyingIndex: LogIndex;
   readonly applyingBatches: { index: LogIndex; bytes: number }[] = [];
   applyingBytes = 0;
 
@@ -126,7 +126,7 @@ export class ReplicaState {
   readonly peers: Map<ReplicaId, FollowerProgress> = new Map();
   uncommittedBytes = 0;
   leadershipTransfer: LeadershipTransfer | null = null;
-  leaseRevoked = false;
+  isReadLeaseRevoked = false;
   /** When this leader last had anything to do but heartbeats. */
   lastActivityUs = 0;
   /** When the next heartbeat is due, while this leader rests. */
@@ -166,7 +166,7 @@ export class ReplicaState {
     assert(restored.appliedIndex >= snapshot.index, 'the state machine holds its snapshot');
     assert(restored.appliedIndex <= this.commit, 'only committed entries were applied');
     this.appliedIndex = restored.appliedIndex;
-    this.dispatchedIndex = restored.appliedIndex;
+    this.applyingIndex = restored.appliedIndex;
     this.snapshot = snapshot;
     const { lastIndex: index, lastTerm } = this.log;
     this.lostTailEnd = lostTailEndOf(restored, this.term, { index, term: lastTerm });
@@ -192,8 +192,10 @@ export class ReplicaState {
   }
   /** Whether the oldest pending disk write has taken so long that this replica should not lead. */
   get isDiskStalled(): boolean {
-    const since = this.disk.oldestSinceUs;
-    return since !== null && this.nowUs - since > this.timing.diskStallUs;
+    const oldestWriteIssuedAtUs = this.disk.oldestWriteIssuedAtUs;
+    return (
+      oldestWriteIssuedAtUs !== null && this.nowUs - oldestWriteIssuedAtUs > this.timing.diskStallUs
+    );
   }
 
   emit(effect: Effect): void {
@@ -253,15 +255,15 @@ export class ReplicaState {
   postponeElection(): void {
     this.electionDeadlineUs = this.nowUs + this.electionTimeoutUs;
     const at = this.#electionTimerAtUs;
-    if (at === null || at > this.electionDeadlineUs) this.armElection();
+    if (at === null || at > this.electionDeadlineUs) this.armElectionTimer();
   }
 
-  armElection(): void {
+  armElectionTimer(): void {
     this.#electionTimerAtUs = this.electionDeadlineUs;
     this.emit({ type: 'setTimer', id: 'election', atUs: this.electionDeadlineUs });
   }
 
-  electionTimerFired(): void {
+  markElectionTimerFired(): void {
     this.#electionTimerAtUs = null;
   }
 
@@ -277,14 +279,14 @@ export class ReplicaState {
   /** Returns the step's effects: disk writes first, then messages, then the rest. */
   finish(): readonly Effect[] {
     const others = this.#otherEffects;
-    const hasNoWritesOrMessages = !this.disk.hasPendingWrites && this.#outbox.length === 0;
+    const hasNoWritesOrMessages = !this.disk.hasUnissuedWrites && this.#outbox.length === 0;
     if (hasNoWritesOrMessages && others.length === 0) return NO_EFFECTS;
     this.#otherEffects = [];
     if (hasNoWritesOrMessages) return others;
     const effects: Effect[] = [];
     this.disk.flush(this, effects);
     for (let at = 0; at < this.#outbox.length; at += 1) {
-      const after = this.disk.tokenFor(this.#outboxDurabilities[at] as Durability);
+      const after = this.disk.writeTokenToAwait(this.#outboxDurabilities[at] as Durability);
       effects.push({ type: 'send', after, message: this.#outbox[at] as Message });
     }
     for (const effect of others) effects.push(effect);

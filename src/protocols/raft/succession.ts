@@ -52,6 +52,6 @@ export function handOverLeadership(state: ReplicaState): void {
 
 function sendTimeoutNow(state: ReplicaState, to: ReplicaId): void {
   assert(state.role === 'leader', 'only a leader hands over');
-  state.leaseRevoked = true;
+  state.isReadLeaseRevoked = true;
   state.send({ type: 'timeoutNow', from: state.id, to, term: state.term }, 'term');
 }

@@ -32,12 +32,12 @@ export function* claimHost(
   onVmResult: (result: ClaimedVm) => void,
 ): Generator<ClaimHostStep, void, Outcome<ClaimStepResult>> {
   for (const vm of vms) {
-    const claimed = yield { type: 'claim', vm };
-    const baseResult = { vm, isClaimed: claimed.ok, host: null, error: null };
-    if (!claimed.ok) onVmResult({ ...baseResult, error: claimed.error });
-    else if (claimed.value.isCopyUndecided)
+    const claimOutcome = yield { type: 'claim', vm };
+    const baseResult = { vm, isClaimed: claimOutcome.ok, host: null, error: null };
+    if (!claimOutcome.ok) onVmResult({ ...baseResult, error: claimOutcome.error });
+    else if (claimOutcome.value.isCopyUndecided)
       onVmResult({ ...baseResult, error: undecidedCopyError(vm) });
-    else if (claimed.value.resumed) onVmResult({ ...baseResult, host: self });
+    else if (claimOutcome.value.resumed) onVmResult({ ...baseResult, host: self });
     else {
       const started = yield { type: 'start', vm };
       onVmResult({

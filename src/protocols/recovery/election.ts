@@ -58,28 +58,31 @@ function electorsOf(
   );
   const reporters = members.filter(reportOf);
   const newest = reporters.find((each) => !reporters.some((other) => hasNewerLog(other, each)));
-  const tableVoters = hosts.voters().flatMap((host) => hosts.numberOf(host) ?? []);
+  const hostTableVoterIds = hosts.voters().flatMap((host) => hosts.numberOf(host) ?? []);
   return members.flatMap((survivor) => {
     const id = hosts.numberOf(survivor.host);
     if (id === null) return [];
-    const reported = newest && !hasNewerLog(survivor, newest) ? newest.election : undefined;
-    const voterSets = reported?.voterSets ?? [tableVoters];
+    const reportedElectionState =
+      newest && !hasNewerLog(survivor, newest) ? newest.election : undefined;
+    const voterSets = reportedElectionState?.voterSets ?? [hostTableVoterIds];
     const isEligible = voterSets.flat().includes(id);
-    const assumed = { voterSets, isEligible, isVoteDamaged: false, lostTailEnd: null };
-    return { id, survivor, state: reportOf(survivor) ?? assumed };
+    const assumedElectionState = { voterSets, isEligible, isVoteDamaged: false, lostTailEnd: null };
+    return { id, survivor, state: reportOf(survivor) ?? assumedElectionState };
   });
 }
 
 function canWin({ survivor, state }: Elector, electors: readonly Elector[]): boolean {
   if (!state.isEligible || state.isVoteDamaged) return false;
-  const granting = electors.filter(
+  const grantingElectors = electors.filter(
     (each) => !each.state.isVoteDamaged && !hasNewerLog(each.survivor, survivor),
   );
-  const damaged = granting.filter((each) => !coversLostTail(each.state, logEndOf(survivor)));
+  const damaged = grantingElectors.filter(
+    (each) => !coversLostTail(each.state, logEndOf(survivor)),
+  );
   const result = preVoteResult({
     configuration: configurationOfVoterSets(state.voterSets),
     lostTailEnd: state.lostTailEnd,
-    votes: new Map(granting.map(({ id }) => [id, true])),
+    votes: new Map(grantingElectors.map(({ id }) => [id, true])),
     damagedPreVoters: new Set(damaged.map(({ id }) => id)),
   });
   return result === 'won' || result === 'unanimous';

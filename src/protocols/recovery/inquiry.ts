@@ -9,7 +9,7 @@ export interface InquiryDependencies {
   /** The other members of the cluster. */
   readonly peers: () => readonly string[];
   /** The link to the host is up, or an attempt to open it has not failed yet. */
-  readonly mayAnswer: (host: string) => boolean;
+  readonly mayBeReachable: (host: string) => boolean;
 }
 
 export type InquiryInput =
@@ -50,16 +50,18 @@ export class SurvivorInquiry {
       if (peers.includes(survivor.host)) this.#survivorByHost.set(survivor.host, survivor);
       return [];
     }
-    const reachable = peers.filter(this.#dependencies.mayAnswer);
-    const silent = reachable.filter((peer) => !this.#survivorByHost.has(peer));
+    const reachable = peers.filter(this.#dependencies.mayBeReachable);
+    const unresponsiveHosts = reachable.filter((peer) => !this.#survivorByHost.has(peer));
     const ageUs = input.nowUs - this.#beganUs;
-    if (ageUs < (silent.length > 0 ? INQUIRY_DURATION_MAX_US : INQUIRY_DURATION_MIN_US)) {
+    if (
+      ageUs < (unresponsiveHosts.length > 0 ? INQUIRY_DURATION_MAX_US : INQUIRY_DURATION_MIN_US)
+    ) {
       // Hosts that have answered are asked again, so that no answer is old at the end.
-      const asks = reachable.map((peer) => ({ type: 'ask', peer }) as const);
-      return [...asks, { type: 'schedulePoll', atUs: input.nowUs + ASK_INTERVAL_US }];
+      const askEffects = reachable.map((peer) => ({ type: 'ask', peer }) as const);
+      return [...askEffects, { type: 'schedulePoll', atUs: input.nowUs + ASK_INTERVAL_US }];
     }
     this.#phases.enter('ended');
-    if (silent.length > 0) return [{ type: 'giveUp', silent }];
+    if (unresponsiveHosts.length > 0) return [{ type: 'giveUp', silent: unresponsiveHosts }];
     return [{ type: 'finish', answers: [...this.#survivorByHost.values()] }];
   }
 }

@@ -51,14 +51,14 @@ export function applyForcedRecovery(
     remainingVoters.length > 0 ? remainingVoters : memberNames.slice(0, NEW_VOTERS_MAX);
   // The others fetch the new state from this host, so it must stay even if it is no member. Its
   // processes may have the epochs of another cluster, so they take no VM from another host.
-  const admitted = respondents
+  const survivorsToAdmit = respondents
     .slice(0, 1)
     .filter((local) => !members.includes(local))
     .map((local) => {
       const copies = local.copies.filter(({ vm }) => machine.get(vm)?.owner === local.host);
       return { ...local, copies };
     });
-  const survivors = [...members, ...admitted];
+  const survivors = [...members, ...survivorsToAdmit];
   const survivorNames = survivors.map(({ host }) => host).sort();
   const absent = machine.hosts.list().filter(({ host }) => !survivorNames.includes(host));
   const copies = survivors.flatMap(({ host, copies }) => copies.map((copy) => ({ ...copy, host })));
@@ -93,7 +93,7 @@ export function applyForcedRecovery(
       state === 'running' &&
       vmCopies.some((copy) => copy.host === owner && copy.epoch > lastEpoch)
     ) {
-      machine.histories.awaitReport(vm, owner);
+      machine.histories.markImagesUnreported(vm, owner);
     }
     // A source offers its frozen copy to the operator only if the entry names the recovery.
     const hasOutdatedCopy = state === 'unknown' && vmCopies.some(({ host }) => host === owner);
@@ -109,20 +109,20 @@ export function applyForcedRecovery(
     absent: absent.map(({ host, number }) => ({ host, number })),
   };
   machine.documents.overwrite(RECOVERY_DOCUMENT_KEY, JSON.stringify(record));
-  machine.collections.renumber();
-  machine.leases.renumber();
+  machine.collections.renumberRevisions();
+  machine.leases.renumberForRecovery();
   machine.replaceOwners(entries, epoch);
-  machine.hosts.keepVoters(voters);
+  machine.hosts.restrictVotersTo(voters);
   machine.eraVoting.forceNextEra(parameters.atMs, parameters.why);
-  machine.upgrade.replaceIdentity(identity);
-  for (const { host } of admitted) admitAsNonVoter(machine, host);
+  machine.upgrade.replaceClusterId(identity);
+  for (const { host } of survivorsToAdmit) admitAsNonVoter(machine, host);
   const absentHosts = absent.map(({ host }) => host);
   return { identity, formerIdentity, survivors: survivorNames, voters, absent: absentHosts, vms };
 }
 
 /** As in `dwcp host rejoin`, a reinstalled host replaces the member of its name, and keeps its VMs. */
 function admitAsNonVoter(machine: OwnershipMachine, host: string): void {
-  if (machine.bootOf(host) !== null) machine.apply({ type: 'dismiss', host, isFenced: true });
+  if (machine.lastBootOf(host) !== null) machine.apply({ type: 'dismiss', host, isFenced: true });
   machine.hosts.admit(host);
 }
 

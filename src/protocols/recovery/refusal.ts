@@ -23,7 +23,7 @@ export function refusalToRecover(
   }
   const hasLog = localSurvivor.lastIndex > 0 || localSurvivor.lastTerm > 0;
   const members = all.filter((each) => isOriginalMember(each, lastState));
-  if (!hasLog || !lastState.isUpgraded || members.length === 0)
+  if (!hasLog || !lastState.hasReachedFormat3 || members.length === 0)
     return noUsableLogError(localSurvivor.host);
   // A removed or reinstalled host may recover the cluster only to save entries that no member has.
   const upToDateMember = members.find((each) => !hasNewerLog(localSurvivor, each));

@@ -37,7 +37,7 @@ export function isOriginalMember(
   { host, directoryId }: Survivor,
   lastState: OwnershipMachine,
 ): boolean {
-  return directoryIdOf(lastState.bootOf(host)?.nonce ?? '') === directoryId;
+  return directoryIdOf(lastState.lastBootOf(host)?.nonce ?? '') === directoryId;
 }
 
 export function logEndOf({ lastTerm, lastIndex }: Survivor): LogPosition {

@@ -8,13 +8,13 @@ import type { RelayStage } from '../../ports/local-sockets.ts';
 type ByteParser<Result> = Generator<void, Result, number>;
 
 const NBD_GREETING = new TextEncoder().encode('NBDMAGICIHAVEOPT');
-const REPLY_MAGIC = [0x00, 0x03, 0xe8, 0x89, 0x04, 0x55, 0x65, 0xa9];
-const [OPTION_STARTTLS, OPTION_GO, REPLY_ACK] = [5, 7, 1];
-const [SHUT, PONG, SWITCHOVER_ACK] = [1, 2, 7];
+const NBD_REPLY_MAGIC = [0x00, 0x03, 0xe8, 0x89, 0x04, 0x55, 0x65, 0xa9];
+const [NBD_OPT_STARTTLS, NBD_OPT_GO, NBD_REP_ACK] = [5, 7, 1];
+const [RETURN_PATH_SHUT, RETURN_PATH_PONG, RETURN_PATH_SWITCHOVER_ACK] = [1, 2, 7];
 /**
  * The value of the ping that QEMU sends when a migration starts. Post-copy pings use higher ones.
  */
-const OPENING_PING = 1;
+const OPENING_PING_VALUE = 1;
 
 /**
  * Returns a function that feeds pieces of a stream to `reader`. It returns the reader's result
@@ -38,14 +38,14 @@ export function createStreamParser<Result>(
  * Parses an NBD server's handshake. Returns `disk` at its end, or `stream` on TLS or another
  * protocol.
  */
-export function* stageAfterHandshake(): ByteParser<RelayStage> {
+export function* parseNbdHandshake(): ByteParser<RelayStage> {
   if (!(yield* consumeExpectedBytes(NBD_GREETING))) return 'stream';
   yield* readBigEndian(2);
-  while (yield* consumeExpectedBytes(REPLY_MAGIC)) {
+  while (yield* consumeExpectedBytes(NBD_REPLY_MAGIC)) {
     const [option, type] = [yield* readBigEndian(4), yield* readBigEndian(4)];
     for (let remaining = yield* readBigEndian(4); remaining > 0; remaining -= 1) yield;
-    if (type === REPLY_ACK && option === OPTION_GO) return 'disk';
-    if (type === REPLY_ACK && option === OPTION_STARTTLS) break;
+    if (type === NBD_REP_ACK && option === NBD_OPT_GO) return 'disk';
+    if (type === NBD_REP_ACK && option === NBD_OPT_STARTTLS) break;
   }
   return 'stream';
 }
@@ -59,10 +59,11 @@ export function* stageAfterHandshake(): ByteParser<RelayStage> {
 export function* parseUntilMigrationSuccess(): ByteParser<boolean> {
   for (;;) {
     const [type, bytes] = [yield* readBigEndian(2), yield* readBigEndian(2)];
-    if (type === SWITCHOVER_ACK && bytes === 0) continue;
+    if (type === RETURN_PATH_SWITCHOVER_ACK && bytes === 0) continue;
     if (bytes !== 4) return false;
     const value = yield* readBigEndian(bytes);
-    if (type !== PONG || value !== OPENING_PING) return type === SHUT && value === 0;
+    if (type !== RETURN_PATH_PONG || value !== OPENING_PING_VALUE)
+      return type === RETURN_PATH_SHUT && value === 0;
   }
 }
 

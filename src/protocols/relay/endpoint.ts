@@ -6,15 +6,15 @@ export function parseEndpoint(text: string): SocketAddress | null {
   const [, scheme = '', rest = ''] = /^(unix:|tcp:)?(.*)$/s.exec(text) ?? [];
   const addressText = rest.replace(/^\/\/(?=\/|[^/])/, '');
   if (scheme !== 'tcp:' && addressText.startsWith('/')) {
-    return addressText.length <= PATH_BYTES_MAX && !addressText.endsWith('/')
+    return addressText.length <= UNIX_PATH_BYTES_MAX && !addressText.endsWith('/')
       ? { path: addressText }
       : null;
   }
   if (scheme === 'unix:') return null;
-  const [, host, bracketed, portText] =
+  const [, host, ipv6Host, portText] =
     /^(?:([^\s:/[\]]+)|\[([0-9A-Fa-f:.]+)\]):(\d{1,5})$/.exec(addressText) ?? [];
   const port = Number(portText);
-  const hostName = host ?? bracketed;
+  const hostName = host ?? ipv6Host;
   return hostName !== undefined && port >= 1 && port <= 65_535 ? { host: hostName, port } : null;
 }
 
@@ -38,5 +38,5 @@ export function formatEndpoint(address: SocketAddress): string {
 }
 
 /** The kernel's limit for the path of a unix socket. */
-const PATH_BYTES_MAX = 107;
+const UNIX_PATH_BYTES_MAX = 107;
 const RANGE_PORTS_MAX = 256;

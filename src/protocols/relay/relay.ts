@@ -27,9 +27,9 @@ export class RelayCore {
   readonly #linkedPeers = new Set<string>();
   readonly #isTargetAllowed: (target: string) => boolean;
 
-  /** `accepts` tells whether peers may ask this host to connect to `target`. */
-  constructor(accepts: (target: string) => boolean) {
-    this.#isTargetAllowed = accepts;
+  /** `isTargetAllowed` tells whether peers may ask this host to connect to `target`. */
+  constructor(isTargetAllowed: (target: string) => boolean) {
+    this.#isTargetAllowed = isTargetAllowed;
   }
 
   get size(): number {
@@ -102,7 +102,8 @@ export class RelayCore {
   }
 
   #onMessage(peer: string, message: RelayMessage): readonly RelayEffect[] {
-    if (message.type === 'held') return this.#reconcile(peer, new Set(message.connections));
+    if (message.type === 'held')
+      return this.#reconcileConnections(peer, new Set(message.connections));
     const connectionRef = { peer, connection: message.connection };
     const tracked = this.#connections.get(keyOf(connectionRef));
     switch (message.type) {
@@ -205,7 +206,7 @@ export class RelayCore {
   }
 
   /** After a reconnect, closes the connections that the peer no longer has. */
-  #reconcile(peer: string, liveConnections: ReadonlySet<number>): RelayEffect[] {
+  #reconcileConnections(peer: string, liveConnections: ReadonlySet<number>): RelayEffect[] {
     return this.#connectionsWith(peer)
       .filter(({ state, connection }) => state !== 'opening' && !liveConnections.has(connection))
       .flatMap((tracked) =>

@@ -19,7 +19,7 @@ type Phase = RolloutPhase | 'cleared';
  * The phases of a feature flag's roll-out in which each operator command is allowed. A flag without
  * a roll-out counts as `cleared`.
  */
-const ALLOWED_PHASES: Readonly<Record<RolloutOrder['type'], readonly Phase[]>> = {
+const ALLOWED_PHASES_BY_ORDER: Readonly<Record<RolloutOrder['type'], readonly Phase[]>> = {
   start: ['completed', 'rolledBack', 'aborted', 'cleared'],
   pause: ['soaking', 'paused'],
   resume: ['paused'],
@@ -27,7 +27,7 @@ const ALLOWED_PHASES: Readonly<Record<RolloutOrder['type'], readonly Phase[]>> =
   abort: ['soaking', 'paused', 'completed', 'rolledBack', 'aborted'],
   clear: ['completed', 'rolledBack', 'aborted'],
 };
-const RESULTING_PHASE = {
+const RESULTING_PHASE_BY_ORDER = {
   pause: 'paused',
   resume: 'soaking',
   abort: 'aborted',
@@ -51,12 +51,12 @@ export function applyOrder(
   const { order, operator } = givenOrder;
   const { type } = order;
   const phase = currentRollout?.phase ?? 'cleared';
-  if (!ALLOWED_PHASES[type].includes(phase)) return failed(wrongPhaseError(order, phase));
+  if (!ALLOWED_PHASES_BY_ORDER[type].includes(phase)) return failed(wrongPhaseError(order, phase));
   if (type === 'start' || currentRollout === null) return succeeded(start(givenOrder));
   if (type === 'clear') return succeeded(null);
   if (type === 'promote')
     return succeeded(advanceToStep(currentRollout, currentRollout.step + 1, operator, type));
-  return succeeded(withDecision(currentRollout, RESULTING_PHASE[type], operator, type));
+  return succeeded(withDecision(currentRollout, RESULTING_PHASE_BY_ORDER[type], operator, type));
 }
 
 function start({ order, operator, hosts }: OperatorOrder): Rollout {
@@ -65,9 +65,9 @@ function start({ order, operator, hosts }: OperatorOrder): Rollout {
   const bucketThresholds = parameters.steps.map((percent) =>
     bucketThresholdFor(flag, hosts, percent),
   );
-  const blank = { step: 0, phase: 'soaking', decisions: [], moves: [] } as const;
+  const initialProgress = { step: 0, phase: 'soaking', decisions: [], moves: [] } as const;
   return advanceToStep(
-    { flag, terms: parameters, cuts: bucketThresholds, ...blank },
+    { flag, terms: parameters, cuts: bucketThresholds, ...initialProgress },
     0,
     operator,
     'start',
@@ -77,7 +77,7 @@ function start({ order, operator, hosts }: OperatorOrder): Rollout {
 function wrongPhaseError({ type, flag }: RolloutOrder, phase: Phase): DwcpError {
   const state =
     phase === 'cleared' ? `${flag} has no roll-out` : `the roll-out of ${flag} is ${phase}`;
-  const allowedCommands = Object.entries(ALLOWED_PHASES).filter(([, phases]) =>
+  const allowedCommands = Object.entries(ALLOWED_PHASES_BY_ORDER).filter(([, phases]) =>
     phases.includes(phase),
   );
   return new DwcpError('ERR_DWCP_USAGE', `cannot ${type}: ${state}`, {

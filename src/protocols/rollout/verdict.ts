@@ -37,9 +37,9 @@ export function evaluateStep(
 ): Verdict {
   const { minMoves, tolerancePercent } = parameters;
   const [on, off] = [armOf(migrations, true), armOf(migrations, false)];
-  const verdict = (outcome: Verdict['outcome'], finding: string, score = 0): Verdict => ({
+  const verdict = (outcome: Verdict['outcome'], finding: string, zScore = 0): Verdict => ({
     outcome,
-    needsEarlyRollback: score > Z_EARLY_ROLLBACK,
+    needsEarlyRollback: zScore > Z_EARLY_ROLLBACK,
     reason: `${finding} (on: ${describeArm(on)}; off: ${describeArm(off)})`,
   });
   if (Math.min(on.count, off.count) < minMoves) {
@@ -65,11 +65,11 @@ export function evaluateStep(
 
 function armOf(migrations: readonly MigrationObservation[], isOn: boolean): ExperimentArm {
   const armMigrations = migrations.filter((migration) => migration.isOn === isOn);
-  const times = armMigrations.flatMap(({ msPerGib }) => msPerGib ?? []);
+  const msPerGibSamples = armMigrations.flatMap(({ msPerGib }) => msPerGib ?? []);
   return {
     count: armMigrations.length,
-    failed: armMigrations.length - times.length,
-    msPerGibSamples: times,
+    failed: armMigrations.length - msPerGibSamples.length,
+    msPerGibSamples: msPerGibSamples,
   };
 }
 
@@ -89,7 +89,9 @@ function failureRateStandardError(on: ExperimentArm, off: ExperimentArm): number
 
 /** The Mann-Whitney z-score, in standard deviations: positive when `a` tends to exceed `b`. */
 function mannWhitneyZScore(a: readonly number[], b: readonly number[]): number {
-  let lead = 0;
-  for (const x of a) for (const y of b) lead += Math.sign(x - y) / 2;
-  return lead === 0 ? 0 : lead / Math.sqrt((a.length * b.length * (a.length + b.length + 1)) / 12);
+  let centeredUStatistic = 0;
+  for (const x of a) for (const y of b) centeredUStatistic += Math.sign(x - y) / 2;
+  return centeredUStatistic === 0
+    ? 0
+    : centeredUStatistic / Math.sqrt((a.length * b.length * (a.length + b.length + 1)) / 12);
 }

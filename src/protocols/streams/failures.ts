@@ -2,7 +2,7 @@
 import { DwcpError } from '../../util/errors.ts';
 import { formatValue } from '../../util/input/validator.ts';
 
-const HINTS = {
+const HINT_BY_ERROR_CODE = {
   ERR_DWCP_NO_HANDLER: 'Call streams.accept() with this name on that host first.',
   ERR_DWCP_HANDLER_FAILED: 'Check the handler. It must read the stream to its end.',
   ERR_DWCP_CANCELLED: 'Discard the bytes that arrived, or send the stream again.',
@@ -15,7 +15,7 @@ const HINTS = {
 } as const;
 
 export interface Failure {
-  readonly code: keyof typeof HINTS;
+  readonly code: keyof typeof HINT_BY_ERROR_CODE;
   readonly reason: string;
   /** Tells a missing handler from a release that does not know headers, which answers alike. */
   readonly sawHeader?: true;
@@ -26,7 +26,7 @@ const REASON_CHARS_MAX = 500;
 /** Bounds the reason. A code that streams do not use, such as a later release's, is replaced. */
 export function failure(code: string, reason: string): Failure {
   return {
-    code: Object.hasOwn(HINTS, code) ? (code as Failure['code']) : 'ERR_DWCP_PROTOCOL',
+    code: Object.hasOwn(HINT_BY_ERROR_CODE, code) ? (code as Failure['code']) : 'ERR_DWCP_PROTOCOL',
     reason: reason.slice(0, REASON_CHARS_MAX),
   };
 }
@@ -46,12 +46,12 @@ export function describeStream({ name, from, to }: StreamLabel): string {
 }
 
 export function streamError(
-  title: StreamLabel,
+  label: StreamLabel,
   { code, reason }: Failure,
   isRetryable = true,
 ): DwcpError {
-  return new DwcpError(code, `${describeStream(title)} failed: ${reason}`, {
-    hint: HINTS[code],
+  return new DwcpError(code, `${describeStream(label)} failed: ${reason}`, {
+    hint: HINT_BY_ERROR_CODE[code],
     isRetryable,
   });
 }

@@ -33,7 +33,7 @@ import {
 export interface StreamsOptions {
   readonly self: string;
   /** How long a stream outlasts the loss of its link. */
-  readonly graceMs: number;
+  readonly linkLossGraceMs: number;
   readonly hasHandler: (name: string) => boolean;
   readonly isMember: (host: string) => boolean;
 }
@@ -46,7 +46,7 @@ export class StreamsCore {
   readonly #refusalByLinkedPeer = new Map<string, DwcpError | null>();
   #effects: StreamsEffect[] = [];
   #nowUs = 0;
-  #isBeatScheduled = false;
+  #isTickScheduled = false;
   #isStopped = false;
 
   constructor(options: StreamsOptions) {
@@ -57,8 +57,8 @@ export class StreamsCore {
     this.#effects = [];
     this.#nowUs = nowUs;
     this.#handleInput(input);
-    if (this.#streams.size > 0 && !this.#isBeatScheduled) {
-      this.#isBeatScheduled = true;
+    if (this.#streams.size > 0 && !this.#isTickScheduled) {
+      this.#isTickScheduled = true;
       this.#effects.push({ type: 'scheduleBeat' });
     }
     return this.#effects;
@@ -68,12 +68,12 @@ export class StreamsCore {
     switch (input.type) {
       case 'linkUp':
         this.#refusalByLinkedPeer.set(input.peer, input.refusal);
-        for (const stream of this.#streamsWith(input.peer)) this.#resume(stream);
+        for (const stream of this.#streamsWith(input.peer)) this.#resumeOnLinkUp(stream);
         return;
       case 'linkDown':
         if (!this.#refusalByLinkedPeer.delete(input.peer)) return;
         for (const stream of this.#streamsWith(input.peer)) {
-          this.#awaitLink(stream, this.#options.graceMs);
+          this.#awaitLink(stream, this.#options.linkLossGraceMs);
         }
         return;
       case 'received':
@@ -85,14 +85,14 @@ export class StreamsCore {
       case 'stop':
         this.#isStopped = true;
         for (const stream of this.#streams.values())
-          this.#close(stream, this.#nodeStoppedFailure());
+          this.#closeAndNotifyPeer(stream, this.#nodeStoppedFailure());
         return;
       default:
-        return this.#onLocal(input);
+        return this.#onLocalStreamEvent(input);
     }
   }
 
-  #onLocal(
+  #onLocalStreamEvent(
     input: Extract<StreamsInput, { type: 'ended' | 'succeeded' | 'failed' | 'broke' }>,
   ): void {
     const stream = this.#streams.get(keyOf(input.end));
@@ -101,16 +101,19 @@ export class StreamsCore {
       case 'ended':
         stream.phase.enter('ended');
         stream.sizeBytes = input.sizeBytes;
-        return this.#announce(stream);
+        return this.#sendStateToPeer(stream);
       case 'succeeded':
-        return this.#close(stream, null);
+        return this.#closeAndNotifyPeer(stream, null);
       case 'failed':
-        return this.#close(stream, input.failure);
+        return this.#closeAndNotifyPeer(stream, input.failure);
       case 'broke': {
         const { code, message } = input.error;
         // The reader has closed its transfer. Its result, which says why, is still to come.
         if (input.end.side === 'writer' && code === 'ERR_DWCP_PROTOCOL') return;
-        return this.#close(stream, failure(code, `on ${this.#options.self}, ${message}`));
+        return this.#closeAndNotifyPeer(
+          stream,
+          failure(code, `on ${this.#options.self}, ${message}`),
+        );
       }
     }
   }
@@ -118,10 +121,10 @@ export class StreamsCore {
   #open(stream: Stream, linkWaitMs: number): void {
     const { peer } = stream.end;
     const refusal = this.#refusal(stream.end);
-    if (refusal !== null) return this.#drop(stream, refusal, 'here');
+    if (refusal !== null) return this.#closeLocalEnd(stream, refusal, 'here');
     this.#streams.set(keyOf(stream.end), stream);
     this.#effects.push({ type: 'needLink', peer });
-    if (this.#refusalByLinkedPeer.has(peer)) this.#resume(stream);
+    if (this.#refusalByLinkedPeer.has(peer)) this.#resumeOnLinkUp(stream);
     else this.#awaitLink(stream, linkWaitMs);
   }
 
@@ -133,7 +136,7 @@ export class StreamsCore {
     if (refusal !== null) return this.#sendResult(end, refusal);
     this.#streams.set(keyOf(end), stream);
     this.#effects.push({ type: 'read', end, ...openRequest });
-    this.#announce(stream);
+    this.#sendStateToPeer(stream);
   }
 
   /** Why this host cannot take one more stream, or null. */
@@ -170,13 +173,13 @@ export class StreamsCore {
       const lacksHeaderSupport =
         code === 'ERR_DWCP_NO_HANDLER' && stream.openRequest.header !== undefined && !sawHeader;
       if (lacksHeaderSupport) this.#remove(stream, headerUnsupportedError(end.peer));
-      else this.#drop(stream, state.failure, 'peer');
+      else this.#closeLocalEnd(stream, state.failure, 'peer');
     } else if (state.type === 'succeeded') {
       const earlySuccessFailure = failure(
         'ERR_DWCP_PROTOCOL',
         `${end.peer} reported success before the end`,
       );
-      this.#drop(stream, stream.phase.is('ended') ? null : earlySuccessFailure, 'peer');
+      this.#closeLocalEnd(stream, stream.phase.is('ended') ? null : earlySuccessFailure, 'peer');
     } else if (stream.phase.is('opening')) {
       stream.phase.enter('writing');
       this.#effects.push({ type: 'write', end });
@@ -192,7 +195,7 @@ export class StreamsCore {
       else if (state.type === 'opening') this.#accept(new Stream(end, state));
       else this.#sendResult(end, this.#forgottenStreamFailure());
     } else if (state.type === 'aborted') {
-      this.#drop(stream, state.failure, 'peer');
+      this.#closeLocalEnd(stream, state.failure, 'peer');
     } else if (state.type === 'ended' && stream.phase.is('reading')) {
       stream.phase.enter('draining');
       this.#effects.push({ type: 'expect', end, sizeBytes: state.sizeBytes });
@@ -200,21 +203,21 @@ export class StreamsCore {
   }
 
   #onTick(): void {
-    this.#isBeatScheduled = false;
+    this.#isTickScheduled = false;
     for (const stream of this.#streams.values()) {
-      this.#announce(stream);
+      this.#sendStateToPeer(stream);
       this.#checkDeadline(stream);
     }
     const peers = new Set([...this.#streams.values()].map(({ end }) => end.peer));
     for (const peer of peers) this.#effects.push({ type: 'needLink', peer });
   }
 
-  #resume(stream: Stream): void {
+  #resumeOnLinkUp(stream: Stream): void {
     const error = this.#refusalByLinkedPeer.get(stream.end.peer) ?? null;
     if (error !== null) return this.#remove(stream, error);
     stream.linkDeadlineUs = null;
     if (stream.phase.is('waiting')) stream.phase.enter('opening');
-    this.#announce(stream);
+    this.#sendStateToPeer(stream);
   }
 
   #awaitLink(stream: Stream, waitMs: number): void {
@@ -224,36 +227,39 @@ export class StreamsCore {
 
   #checkDeadline(stream: Stream): void {
     if (stream.linkDeadlineUs === null) return;
-    const { self, graceMs, isMember } = this.#options;
+    const { self, linkLossGraceMs, isMember } = this.#options;
     if (!isMember(stream.end.peer))
-      return this.#close(stream, this.#unknownPeerFailure(stream.end.peer));
+      return this.#closeAndNotifyPeer(stream, this.#unknownPeerFailure(stream.end.peer));
     if (this.#nowUs < stream.linkDeadlineUs) return;
     const why = stream.phase.is('waiting')
       ? 'did not come up in time'
-      : `stayed down for ${graceMs} ms (resumeGraceMs)`;
-    this.#close(stream, unreachableFailure(`the link from ${self} to ${stream.end.peer} ${why}`));
+      : `stayed down for ${linkLossGraceMs} ms (resumeGraceMs)`;
+    this.#closeAndNotifyPeer(
+      stream,
+      unreachableFailure(`the link from ${self} to ${stream.end.peer} ${why}`),
+    );
   }
 
   /** Closes this end, and tells the other. */
-  #close(stream: Stream, cause: Failure | null): void {
+  #closeAndNotifyPeer(stream: Stream, cause: Failure | null): void {
     this.#sendResult(stream.end, cause);
-    this.#drop(stream, cause, 'here');
+    this.#closeLocalEnd(stream, cause, 'here');
   }
 
   /** Closes this end only, because the other has closed or never opened. */
-  #drop(stream: Stream, cause: Failure | null, origin: 'here' | 'peer'): void {
+  #closeLocalEnd(stream: Stream, cause: Failure | null, origin: 'here' | 'peer'): void {
     const { end, openRequest } = stream;
     const { self } = this.#options;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
     // Whatever went wrong at the peer, even a stop, a new stream may find it fixed.
-    const isRetryable = origin === 'peer' || !this.#isPermanent(cause);
+    const isRetryable = origin === 'peer' || !this.#isPermanentFailure(cause);
     this.#remove(
       stream,
       cause && streamError({ name: openRequest.name, from, to }, cause, isRetryable),
     );
   }
 
-  #isPermanent(localFailure: Failure | null): boolean {
+  #isPermanentFailure(localFailure: Failure | null): boolean {
     return (
       this.#isStopped ||
       localFailure?.code === 'ERR_DWCP_CANCELLED' ||
@@ -273,7 +279,7 @@ export class StreamsCore {
     this.#send(peer, result);
   }
 
-  #announce(stream: Stream): void {
+  #sendStateToPeer(stream: Stream): void {
     this.#send(stream.end.peer, stream.state());
   }
 

@@ -65,14 +65,14 @@ export class RecordTable {
     const hostHash = previousRow?.hostHash ?? nameHash(host, 0) >>> 2;
     const fingerprint = hashNameAndCount(host, version) | 0;
     this.#rows.set(host, { record, hostHash: hostHash, fingerprint });
-    this.#addToSum(hostHash, fingerprint - (previousRow?.fingerprint ?? 0));
+    this.#addToBucketChecksum(hostHash, fingerprint - (previousRow?.fingerprint ?? 0));
   }
 
   keepOnly(isKept: (host: string) => boolean): void {
     for (const [host, { hostHash, fingerprint }] of this.#rows) {
       if (isKept(host)) continue;
       this.#rows.delete(host);
-      this.#addToSum(hostHash, -fingerprint);
+      this.#addToBucketChecksum(hostHash, -fingerprint);
     }
   }
 
@@ -81,22 +81,22 @@ export class RecordTable {
     if (this.#bucketChecksums.length !== bucketCount) {
       this.#bucketChecksums = new Array<number>(bucketCount).fill(0);
       for (const { hostHash, fingerprint } of this.#rows.values())
-        this.#addToSum(hostHash, fingerprint);
+        this.#addToBucketChecksum(hostHash, fingerprint);
     }
     return [...this.#bucketChecksums];
   }
 
-  #addToSum(hostHash: number, amount: number): void {
+  #addToBucketChecksum(hostHash: number, amount: number): void {
     const bucket = hostHash % this.#bucketChecksums.length;
     this.#bucketChecksums[bucket] = ((this.#bucketChecksums[bucket] ?? 0) + amount) | 0;
   }
 
   recordsInBuckets(buckets: readonly number[], bucketCount: number): readonly LocalRecord[] {
     const wantedBuckets = new Set(buckets);
-    const heldRecords: LocalRecord[] = [];
+    const matchingRecords: LocalRecord[] = [];
     for (const { hostHash, record } of this.#rows.values()) {
-      if (wantedBuckets.has(hostHash % bucketCount)) heldRecords.push(record);
+      if (wantedBuckets.has(hostHash % bucketCount)) matchingRecords.push(record);
     }
-    return heldRecords;
+    return matchingRecords;
   }
 }

@@ -36,9 +36,9 @@ export const RECORDS_PER_MESSAGE_MAX = 64;
 export const BUCKETS_MAX = 1_024;
 
 const VERSIONS_PER_BOOT = 2 ** 28;
-const RENEWAL_MIN_US = 10_000_000;
-const RENEWAL_PER_HOST_US = 1_000_000;
-const UPDATES_PER_RENEWAL = 10;
+const RENEWAL_INTERVAL_MIN_US = 10_000_000;
+const RENEWAL_INTERVAL_PER_HOST_US = 1_000_000;
+const UPDATES_PER_RENEWAL_MAX = 10;
 const RENEWALS_UNTIL_STALE = 3;
 /**
  * How many peers a host sends its new status report to at once, without waiting for the periodic
@@ -51,7 +51,7 @@ const PUSH_FAN_OUT_MAX = 12;
  * host receives about one report per second when nothing changes.
  */
 function renewalIntervalUs(hosts: number): number {
-  return Math.max(RENEWAL_MIN_US, hosts * RENEWAL_PER_HOST_US);
+  return Math.max(RENEWAL_INTERVAL_MIN_US, hosts * RENEWAL_INTERVAL_PER_HOST_US);
 }
 
 /** Whether the record was written before the agent's start with that number. */
@@ -97,7 +97,7 @@ export class HostRecordGossip {
         return [];
       case 'round':
         return [
-          ...(this.#isDue(input.isSignificantChange) ? this.#write(input.body) : []),
+          ...(this.#isOwnRecordDue(input.isSignificantChange) ? this.#write(input.body) : []),
           ...this.#startAntiEntropy(),
         ];
       case 'announce':
@@ -107,12 +107,12 @@ export class HostRecordGossip {
     }
   }
 
-  #isDue(isSignificantChange: boolean): boolean {
+  #isOwnRecordDue(isSignificantChange: boolean): boolean {
     const ownRecord = this.get(this.#options.self);
     if (ownRecord?.version !== this.#version) return true;
     const share = Math.min(
       this.#renewalFraction,
-      isSignificantChange ? 1 / UPDATES_PER_RENEWAL : 1,
+      isSignificantChange ? 1 / UPDATES_PER_RENEWAL_MAX : 1,
     );
     return this.#nowUs - ownRecord.writtenUs >= share * renewalIntervalUs(this.#hosts.size);
   }
@@ -128,17 +128,17 @@ export class HostRecordGossip {
       writtenUs: this.#nowUs,
     };
     this.#table.set(record);
-    return this.#members()
+    return this.#memberPeers()
       .slice(0, PUSH_FAN_OUT_MAX)
       .flatMap((peer) => this.#sendRecords(peer, [record], []));
   }
 
-  #members(): readonly string[] {
+  #memberPeers(): readonly string[] {
     return this.#peers.filter((peer) => this.#hosts.has(peer));
   }
 
   #startAntiEntropy(): readonly RecordEffect[] {
-    const peers = this.#members();
+    const peers = this.#memberPeers();
     const to = peers[this.#options.random.below(Math.max(1, peers.length))];
     if (to === undefined) return [];
     // More buckets make this checksum message larger, and fewer make the reply's version lists
@@ -152,11 +152,11 @@ export class HostRecordGossip {
   #onMessage(from: string, message: RecordMessage): readonly RecordEffect[] {
     switch (message.type) {
       case 'digest':
-        return this.#listDifferences(from, message.sums);
+        return this.#sendDifferingBuckets(from, message.sums);
       case 'versions': {
         const { buckets, bucketCount, versions } = message;
         const peerVersions = new Map(versions.map(({ host, version }) => [host, version]));
-        const newer = this.#table
+        const newerLocalRecords = this.#table
           .recordsInBuckets(buckets, bucketCount)
           .filter(({ host, version }) => version > (peerVersions.get(host) ?? 0));
         const missingVersions = versions.filter(
@@ -164,7 +164,7 @@ export class HostRecordGossip {
         );
         return this.#sendRecords(
           from,
-          newer,
+          newerLocalRecords,
           missingVersions.map(({ host }) => host),
         );
       }
@@ -178,10 +178,12 @@ export class HostRecordGossip {
     }
   }
 
-  #listDifferences(to: string, sums: readonly number[]): readonly RecordEffect[] {
-    const bucketCount = sums.length;
-    const localSums = this.#table.digest(bucketCount);
-    const buckets = [...sums.keys()].filter((bucket) => sums[bucket] !== localSums[bucket]);
+  #sendDifferingBuckets(to: string, peerChecksums: readonly number[]): readonly RecordEffect[] {
+    const bucketCount = peerChecksums.length;
+    const localChecksums = this.#table.digest(bucketCount);
+    const buckets = [...peerChecksums.keys()].filter(
+      (bucket) => peerChecksums[bucket] !== localChecksums[bucket],
+    );
     if (buckets.length === 0) return [];
     const versions = this.#table
       .recordsInBuckets(buckets, bucketCount)

@@ -17,28 +17,34 @@ const PLAIN_IMAGE_OPTIONS: ReadonlySet<string> = new Set(['driver', 'file', 'fil
 /** The TPM among a VM's images. No drive of QEMU's has a space in its name. */
 export const TPM_DRIVE = 'TPM state';
 
-export function parseOpenImages(answer: unknown, places: ImagePathContext): readonly OpenImage[] {
-  const { tpmDirectory: file, sharedFiles } = places;
-  const disks = parseWritableDiskImages(answer, places);
+export function parseOpenImages(
+  answer: unknown,
+  pathContext: ImagePathContext,
+): readonly OpenImage[] {
+  const { tpmDirectory: file, sharedFiles } = pathContext;
+  const disks = parseWritableDiskImages(answer, pathContext);
   if (!file) return disks;
   const tpm = { drive: TPM_DRIVE, file, format: '', backingFiles: [] };
   return [...disks, { ...tpm, isShared: sharedFiles.has(file) }];
 }
 
-function parseWritableDiskImages(answer: unknown, places: ImagePathContext): readonly OpenImage[] {
+function parseWritableDiskImages(
+  answer: unknown,
+  pathContext: ImagePathContext,
+): readonly OpenImage[] {
   return listOf(answer).flatMap((block) => {
     const inserted = fieldsOf(block['inserted']);
     const [top, ...backing] = chainWithoutFilters(inserted['image']);
     if (top === undefined || inserted['ro'] !== false) return [];
     const { name, isPlain } = parseImageName(top);
     if (TEMPORARY_OVERLAY_PATTERN.test(name)) return [];
-    const file = places.resolve(name);
+    const file = pathContext.resolve(name);
     return {
       drive: String(block['device'] || block['qdev']),
       file,
       format: isPlain ? String(top['format']) : '',
-      backingFiles: backing.map((image) => places.resolve(parseImageName(image).name)),
-      isShared: places.sharedFiles.has(file),
+      backingFiles: backing.map((image) => pathContext.resolve(parseImageName(image).name)),
+      isShared: pathContext.sharedFiles.has(file),
     };
   });
 }

@@ -76,7 +76,7 @@ export class ReturnPathFilter {
       if (end > input.byteLength) break;
       if (this.isVmLoaded)
         throw protocolError(`type ${type} after it reported that the VM is loaded`);
-      if (type === SHUT) this.shut(view.getUint32(at + HEADER_BYTES));
+      if (type === SHUT) this.onShutMessage(view.getUint32(at + HEADER_BYTES));
       const isNew = type !== PONG || this.isNewPong(view.getUint32(at + HEADER_BYTES));
       if (isNew && (!this.isVmLoaded || this.isLoadedMessageReleased))
         forwardedMessages.push(input.subarray(at, end));
@@ -111,7 +111,7 @@ export class ReturnPathFilter {
     return true;
   }
 
-  private shut(value: number): void {
+  private onShutMessage(value: number): void {
     if (value === 0) this.isVmLoaded = true;
     else this.failureStatus = value;
   }

@@ -69,7 +69,7 @@ export function mayBeRunning(answer: unknown): boolean {
   return field(answer, 'running') !== false;
 }
 
-export function isLive(status: string): boolean {
+export function isLiveRunState(status: string): boolean {
   return LIVE_RUN_STATES.has(status);
 }
 
@@ -89,7 +89,7 @@ export function isPausedByMigration(status: string): boolean {
 }
 
 /** Whether a migration caused this run state, so that dwcp may undo it. */
-export function isPausedByUs(status: string, cause: PauseCause): boolean {
+export function isPausedByDwcp(status: string, cause: PauseCause): boolean {
   if (cause === 'own') return false;
   return PAUSED_BY_MIGRATION.has(status) || (cause === 'stopped' && PAUSED_BY_COMMAND.has(status));
 }

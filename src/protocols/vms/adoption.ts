@@ -90,7 +90,7 @@ export class Adopt {
   readonly #knowledge: HostKnowledge;
   readonly #startVerdictFor: (entry: VmOwnership) => StartVerdict;
   readonly #phases = new Phases<Phase>('an adoption', TRANSITIONS, 'new');
-  #preparation: PreparationTime | undefined;
+  #preparationTime: PreparationTime | undefined;
   #plan: StartPlan | undefined;
   #wasPrepared = false;
   #hasRetriedRegistration = false;
@@ -114,20 +114,22 @@ export class Adopt {
   step(input: AdoptInput): Effects {
     switch (input.type) {
       case 'begin':
-        if (!this.#adoptedVm.adoptsProcess) this.#preparation = input.preparation;
-        return this.#preparation === 'first' ? this.#prepare() : this.#register();
+        if (!this.#adoptedVm.adoptsProcess) this.#preparationTime = input.preparation;
+        return this.#preparationTime === 'first' ? this.#prepare() : this.#register();
       case 'prepared':
-        if (!input.outcome.ok) return this.#undo(input.outcome.error);
+        if (!input.outcome.ok) return this.#rollBackAndFail(input.outcome.error);
         // A node that has just started waits for handlers, even if its program has none.
         this.#wasPrepared = this.#knowledge.needsPreparation?.() === true;
-        return this.#preparation === 'first' ? this.#register() : this.#recheck();
+        return this.#preparationTime === 'first' ? this.#register() : this.#recheck();
       case 'rechecked':
-        return input.outcome.ok ? this.#openUnlessRefused() : this.#undo(input.outcome.error);
+        return input.outcome.ok
+          ? this.#openUnlessRefused()
+          : this.#rollBackAndFail(input.outcome.error);
       case 'answered':
         if (this.#phases.is('registering')) return this.#onRegistered(input.outcome);
         return input.outcome.ok ? this.#register() : this.#finish(input.outcome);
       case 'opened':
-        if (!input.outcome.ok) return this.#undo(input.outcome.error);
+        if (!input.outcome.ok) return this.#rollBackAndFail(input.outcome.error);
         this.#openedGuest = input.outcome.value;
         return this.#enter('managing', { type: 'manage', epoch: this.#epoch });
       case 'managed':
@@ -155,7 +157,7 @@ export class Adopt {
       () => plan && refusalToStartProcess(name, plan, this.#knowledge, this.#wasPrepared),
     );
     const refusal = checked.ok ? checked.value : checked.error;
-    return refusal ? this.#undo(refusal) : this.#enter('opening', { type: 'open' });
+    return refusal ? this.#rollBackAndFail(refusal) : this.#enter('opening', { type: 'open' });
   }
 
   #register(): Effects {
@@ -174,7 +176,7 @@ export class Adopt {
     this.#isKnownOff = verdict === 'start';
     if (verdict === 'migrating')
       return this.#finish(failed(guestStateError(`"${vm}" is in a migration`)));
-    if (verdict === 'start' && this.#preparation === 'registered') return this.#prepare();
+    if (verdict === 'start' && this.#preparationTime === 'registered') return this.#prepare();
     if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess)) return this.#recheck();
     if (verdict === 'mayRun' || this.#hasRetriedRegistration)
       return this.#finish(failed(mayStillRunError(vm, host)));
@@ -187,7 +189,10 @@ export class Adopt {
   #detachOrKill(error: DwcpError): Effects {
     const { adoptsProcess, isDomain } = this.#adoptedVm;
     if (adoptsProcess === true) {
-      return [{ type: 'detach' }, ...(isDomain ? this.#finish(failed(error)) : this.#undo(error))];
+      return [
+        { type: 'detach' },
+        ...(isDomain ? this.#finish(failed(error)) : this.#rollBackAndFail(error)),
+      ];
     }
     this.#failure = error;
     return this.#enter('killing', { type: 'kill' });
@@ -198,14 +203,14 @@ export class Adopt {
       this.#failure !== null && this.#openedGuest !== null,
       'only an unmanaged process is killed',
     );
-    if (killed.ok) return this.#undo(this.#failure);
+    if (killed.ok) return this.#rollBackAndFail(this.#failure);
     const error = processLeftRunningError(this.#openedGuest, this.#failure, killed.error);
     return [{ type: 'dropOffNote' }, { type: 'detach' }, ...this.#finish(failed(error))];
   }
 
-  #undo(error: DwcpError): Effects {
-    const mayBeUp = this.#adoptedVm.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
-    if (!this.#isKnownOff || mayBeUp) return this.#finish(failed(error));
+  #rollBackAndFail(error: DwcpError): Effects {
+    const mayBeRunning = this.#adoptedVm.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
+    if (!this.#isKnownOff || mayBeRunning) return this.#finish(failed(error));
     return [{ type: 'unregister', epoch: this.#epoch }, ...this.#finish(failed(error))];
   }
 

@@ -9,7 +9,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { unconfirmedStartError } from '../recovery/unconfirmed.ts';
 import { diskConflictRefusal } from './disk-writers.ts';
-import { type ExpectDomainAction, homeOf } from './domains/knowledge.ts';
+import { type ExpectDomainAction, homeHostOf } from './domains/knowledge.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 import { isRestartWanted, lastRunEnd, wouldStopChangeState } from './restart/wanted.ts';
@@ -86,14 +86,14 @@ function overruledStartRefusal(
   if (hostRefusal !== null && !isClaimed) return hostRefusal;
   if (plan.type === 'boot' && plan.isRestart && !isRestartWanted(vm, knowledge))
     return restartNoLongerWantedError(vm);
-  return plan.yieldsToStop ? stoppedRefusal(vm, knowledge) : null;
+  return plan.yieldsToStop ? stoppedDuringStartRefusal(vm, knowledge) : null;
 }
 
 /** libvirt starts the definition that it has, so a newer one in the log is no reason to refuse. */
 function domainStartRefusal(vm: string, knowledge: HostKnowledge): DwcpError | null {
   const { self, domains, log } = knowledge;
   const spec = domains.get(vm)?.spec;
-  if (spec !== undefined && homeOf(spec, log().histories.get(vm)) === self)
+  if (spec !== undefined && homeHostOf(spec, log().histories.get(vm)) === self)
     return unconfirmedStartError(vm, log()) ?? diskConflictRefusal(vm, spec, knowledge);
   return new DwcpError('ERR_DWCP_NOT_OWNER', `"${vm}" has just run on another host`, {
     hint: 'Start it with: dwcp vm start',
@@ -101,7 +101,7 @@ function domainStartRefusal(vm: string, knowledge: HostKnowledge): DwcpError | n
 }
 
 /** For a start that began before the VM was stopped. Null if no stop has come. */
-export function stoppedRefusal(vm: string, knowledge: HostKnowledge): DwcpError | null {
+export function stoppedDuringStartRefusal(vm: string, knowledge: HostKnowledge): DwcpError | null {
   if (lastRunEnd(vm, knowledge)?.ending !== 'stopped') return null;
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" was stopped while it was starting`, {
     hint: `Nothing was started. If it should run: dwcp vm start ${shellQuote(vm)}`,

@@ -16,7 +16,7 @@ import {
   type ClaimFacts,
   type ClaimRefusal,
   claimRefusal,
-  type FrozenCopy,
+  type FrozenCopyStatus,
   isCopyInDoubt,
 } from '../ownership/claim.ts';
 import { Phases, type Transitions } from '../phases.ts';
@@ -49,7 +49,10 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'isHostReachab
   /** The program that embeds dwcp here has to prepare for a VM before it runs. */
   readonly needsPreparation?: () => boolean;
   /** The VM's outgoing migration on this host, if any. */
-  readonly source: () => { readonly migrationId: string; readonly copy: FrozenCopy | null } | null;
+  readonly source: () => {
+    readonly migrationId: string;
+    readonly copy: FrozenCopyStatus | null;
+  } | null;
 }
 
 export type ClaimInput =
@@ -170,7 +173,7 @@ export class Claim {
   #checkClaim(entry: VmOwnership, nowUs: number): readonly ClaimEffect[] {
     const { self, isHostReachable } = this.#knowledge;
     const { from, linkDownDeadlineUs } = this.#request;
-    const copy = this.#committedSource(entry)?.copy ?? null;
+    const copy = this.#committedOutgoingMigration(entry)?.copy ?? null;
     const refusal = claimRefusal({
       self,
       entry,
@@ -183,11 +186,12 @@ export class Claim {
       frozenCopy: copy,
     });
     if (refusal === null) return this.#propose(entry);
-    const isInDoubt = refusal.type === 'ambiguous' && isHostReachable(refusal.absent);
-    const mayWait = nowUs < linkDownDeadlineUs && (isInDoubt || refusal.type === 'ownerAnswers');
+    const mustAwaitFormerOwner = refusal.type === 'ambiguous' && isHostReachable(refusal.absent);
+    const mayWait =
+      nowUs < linkDownDeadlineUs && (mustAwaitFormerOwner || refusal.type === 'ownerAnswers');
     if (!mayWait) return this.#refuse(refusal, entry);
     this.#phases.enter('awaitingOwner');
-    if (isInDoubt) return [{ type: 'awaitFormerOwner', owner: refusal.absent }];
+    if (mustAwaitFormerOwner) return [{ type: 'awaitFormerOwner', owner: refusal.absent }];
     return [{ type: 'awaitOwner', owner: entry.owner }];
   }
 
@@ -196,7 +200,7 @@ export class Claim {
     const pid = unresponsivePid();
     if (pid !== undefined) return this.#finish({ type: 'silentCopyHere', pid });
     if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });
-    const source = this.#committedSource(entry);
+    const source = this.#committedOutgoingMigration(entry);
     const mayResume =
       source !== null && source.copy !== 'outdated' && this.#request.frozenCopyChoice !== 'discard';
     if (mayResume && this.#mustPrepare()) return this.#prepare();
@@ -254,7 +258,7 @@ export class Claim {
    * will be resumed. That migration makes the actual decision from the same facts, but may not have
    * seen the latest log entries yet.
    */
-  #predictCopyOutcome(copy: FrozenCopy | null, epoch: number): FrozenCopyOutcome {
+  #predictCopyOutcome(copy: FrozenCopyStatus | null, epoch: number): FrozenCopyOutcome {
     const hasRunElsewhere = copy !== null && this.#knowledge.history()?.ranEpoch === epoch - 1;
     if (this.#knowledge.guest() === undefined || copy === 'outdated' || hasRunElsewhere)
       return 'none';
@@ -264,7 +268,7 @@ export class Claim {
   }
 
   /** The outgoing migration on this host that gave the VM to its owner, if any. */
-  #committedSource({ by }: VmOwnership): ReturnType<ClaimKnowledge['source']> {
+  #committedOutgoingMigration({ by }: VmOwnership): ReturnType<ClaimKnowledge['source']> {
     const source = this.#knowledge.source();
     return by.type === 'migrated' && by.migrationId === source?.migrationId ? source : null;
   }

@@ -11,7 +11,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { diskLocationOf, findConflictingDisk } from '../vmm/disks/written-disks.ts';
-import { homeOf } from './domains/knowledge.ts';
+import { homeHostOf } from './domains/knowledge.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -104,7 +104,7 @@ export class CheckDiskWriters extends Procedure<'asking', void> {
       type: 'askAll',
       hosts: [...new Set([knowledge.self, ...members.map(({ host }) => host)])],
       request: { type: 'findWriters', vm, starter: knowledge.self, disks },
-      failsWith: DISK_IN_USE_CODE,
+      fatalErrorCode: DISK_IN_USE_CODE,
       timeoutMs: ANSWER_TIMEOUT_MS,
     });
   }
@@ -143,16 +143,16 @@ export class FindLocalDiskWriters extends Procedure<FindPhase, void> {
       const writer = `the domain "${name}" (${uuid}) on "${self}"`;
       return this.fail(diskInUseError(vm, disk, writer, `virsh shutdown ${uuid}`));
     }
-    const mayHaveSavedMemory = starter !== self && this.#mayHaveRunLast();
+    const mayHaveSavedMemory = starter !== self && this.#mayHaveLastRunHere();
     return mayHaveSavedMemory ? this.enter('readingOwn', { type: 'readDomain' }) : this.succeed();
   }
 
-  #mayHaveRunLast(): boolean {
+  #mayHaveLastRunHere(): boolean {
     const { self, domains, log } = this.knowledge;
     const [spec, history] = [domains.get(this.vm)?.spec, log().histories.get(this.vm)];
     if (spec === undefined) return false;
     const hasOwnedSince = history?.lastOwner === self && history.lastEpoch > spec.epoch;
-    return hasOwnedSince || homeOf(spec, history) === self;
+    return hasOwnedSince || homeHostOf(spec, history) === self;
   }
 
   /** Saved memory holds writes that the disks lack, and the log may not have heard of it yet. */

@@ -60,7 +60,7 @@ export function hostShuttingDownError(host: string): DwcpError {
 
 /** Refuses a feature that a host of an older release would ignore. Null once all are upgraded. */
 export function upgradeRequiredRefusal(feature: string, log: OwnershipMachine): DwcpError | null {
-  if (log.isUpgraded) return null;
+  if (log.hasReachedFormat3) return null;
   const hosts = log.upgrade.hostsBlockingUpgrade().join(', ') || 'every host';
   const what = `${feature} is not available until this release has run on ${hosts}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {

@@ -54,18 +54,21 @@ export class FailoverQueue {
     if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input.hosts) : [];
     if (input.type === 'slow') return this.#skipSlowVm(input.vm);
     const { vm, outcome } = input;
-    if (this.#slowVms.delete(vm)) return this.#warning(vm, outcome);
+    if (this.#slowVms.delete(vm)) return this.#warnOfNewObstacle(vm, outcome);
     this.#phases.enter('idle');
-    const isUnfenced = !outcome.ok && outcome.error.code === FENCING_FAILED_CODE;
-    const affected = [vm, ...(isUnfenced ? this.#postponeHostOf(vm) : [])];
-    return [...affected.flatMap((each) => this.#warning(each, outcome)), ...this.#next()];
+    const hasFencingFailed = !outcome.ok && outcome.error.code === FENCING_FAILED_CODE;
+    const affectedVms = [vm, ...(hasFencingFailed ? this.#postponeHostOf(vm) : [])];
+    return [
+      ...affectedVms.flatMap((each) => this.#warnOfNewObstacle(each, outcome)),
+      ...this.#failOverNextVm(),
+    ];
   }
 
   #skipSlowVm(vm: string): readonly QueueEffect[] {
     if (!this.#phases.is('trying') || vm !== this.#currentVm) return [];
     this.#slowVms.add(vm);
     this.#phases.enter('idle');
-    return this.#next();
+    return this.#failOverNextVm();
   }
 
   /** Returns the other VMs of that host, which leave this round. */
@@ -100,10 +103,10 @@ export class FailoverQueue {
       .filter(({ owner }) => !this.#retryRoundByHost.has(owner))
       .map(({ vm }) => vm)
       .sort((a, b) => weightOf(b) - weightOf(a));
-    return this.#next();
+    return this.#failOverNextVm();
   }
 
-  #next(): readonly QueueEffect[] {
+  #failOverNextVm(): readonly QueueEffect[] {
     const vm = this.#vmsLeftInRound.shift();
     if (vm === undefined || this.#knowledge.group().leader !== this.#knowledge.self) return [];
     this.#phases.enter('trying');
@@ -111,7 +114,7 @@ export class FailoverQueue {
     return [{ type: 'failOver', vm }];
   }
 
-  #warning(vm: string, outcome: Outcome<void>): readonly QueueEffect[] {
+  #warnOfNewObstacle(vm: string, outcome: Outcome<void>): readonly QueueEffect[] {
     if (outcome.ok || outcome.error.message === this.#lastObstacleByVm.get(vm)) return [];
     this.#lastObstacleByVm.set(vm, outcome.error.message);
     return [{ type: 'warn', vm, obstacle: outcome.error.message }];

@@ -60,8 +60,10 @@ export class Failover extends Procedure<Phase, void> {
     const cannotFence =
       code === NO_FENCING_COMMAND_CODE ||
       (code === FENCING_FAILED_CODE && !trustsPeers(this.knowledge));
-    const isUnfit = cannotFence || code === 'ERR_DWCP_NOT_MOUNTED';
-    return isUnfit ? this.#onAdmitAnswer({ ...input, type: 'refused' }) : super.step(input);
+    const isTargetUnsuitable = cannotFence || code === 'ERR_DWCP_NOT_MOUNTED';
+    return isTargetUnsuitable
+      ? this.#onAdmitAnswer({ ...input, type: 'refused' })
+      : super.step(input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -80,19 +82,19 @@ export class Failover extends Procedure<Phase, void> {
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        return this.#choose(input.cluster);
+        return this.#chooseTargetHost(input.cluster);
       case 'admitting':
         return this.#onAdmitAnswer(input);
       case 'droppingCopies':
         return this.fail(discardingHeldCopiesError(this.vm));
       case 'attesting':
-        return this.#handOver();
+        return this.#requestTakeover();
       case 'takingOver':
         return this.succeed();
     }
   }
 
-  #choose(cluster: Cluster): VmEffects<void> {
+  #chooseTargetHost(cluster: Cluster): VmEffects<void> {
     const { vm, knowledge } = this;
     const needs = knowledge.needsOf(vm);
     if (!needs.ok) return this.fail(needs.error);
@@ -122,7 +124,7 @@ export class Failover extends Procedure<Phase, void> {
     const { host, isChosen } = candidate.value;
     this.#targetHost = host;
     if (!isChosen) return this.enter('admitting', { type: 'admit', host });
-    if (trustsPeers(knowledge)) return this.#handOver();
+    if (trustsPeers(knowledge)) return this.#requestTakeover();
     const hosts = knowledge.group().voters.filter((voter) => voter !== this.#targetHost);
     const request = { type: 'vouch', vm, heir: this.#targetHost } as const;
     return this.enter('attesting', { type: 'askAll', hosts, request });
@@ -143,7 +145,7 @@ export class Failover extends Procedure<Phase, void> {
     });
   }
 
-  #handOver(): VmEffects<void> {
+  #requestTakeover(): VmEffects<void> {
     const request = { type: 'inherit', vm: this.vm } as const;
     return this.enter('takingOver', { type: 'ask', host: this.#targetHost, request });
   }

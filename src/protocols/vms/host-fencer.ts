@@ -71,7 +71,7 @@ type Effects<Asker> = readonly HostFencerEffect<Asker>[];
  * so a new leader or a restarted agent comes to the same deadline.
  */
 export function shutdownWaitMs(
-  record: ReturnType<HostKnowledge['recordOf']>,
+  record: ReturnType<HostKnowledge['hostRecordOf']>,
   limitMs: number,
 ): number {
   if (record?.shutdown === undefined || record.shutdown === 'poweringOff') return 0;
@@ -104,8 +104,10 @@ export class HostFencer<Asker> {
    * this host first saw them dead. A host stays due after a failed command, because a peer's may work.
    */
   get hostsDueForFencing(): readonly string[] {
-    const deaths = [...this.#deadHosts.values()].filter(({ host }) => !this.#isAwaited(host));
-    return deaths
+    const fenceableHosts = [...this.#deadHosts.values()].filter(
+      ({ host }) => !this.#isInShutdownGrace(host),
+    );
+    return fenceableHosts
       .filter(
         ({ fencingDueUs, lastCommandFailure }) =>
           fencingDueUs <= this.#nowUs || lastCommandFailure !== undefined,
@@ -132,7 +134,7 @@ export class HostFencer<Asker> {
     const effects = [...this.#deadHosts.values()]
       .filter(
         ({ host, bootCount }) =>
-          !dead.includes(host) || log().bootOf(host)?.bootCount !== bootCount,
+          !dead.includes(host) || log().lastBootOf(host)?.bootCount !== bootCount,
       )
       .flatMap((deadHost) => this.#onHostReturned(deadHost));
     for (const host of dead) if (!this.#deadHosts.has(host)) this.#onHostDied(host);
@@ -143,7 +145,7 @@ export class HostFencer<Asker> {
     this.#deadHosts.set(host, {
       host,
       phases: new Phases<Phase>('fencing', TRANSITIONS, 'dead'),
-      bootCount: this.#knowledge.log().bootOf(host)?.bootCount,
+      bootCount: this.#knowledge.log().lastBootOf(host)?.bootCount,
       fencingDueUs: this.#nextAttemptUs(),
       run: 0,
       vmsAtFencingStart: [],
@@ -176,7 +178,7 @@ export class HostFencer<Asker> {
       return [this.#refuse(request, owner, 'fencing.afterMs has not passed')];
     }
     if (deadHost.phases.is('fenced')) return this.#answer(deadHost, [request]);
-    if (deadHost.phases.is('dead') && this.#isAwaited(owner)) {
+    if (deadHost.phases.is('dead') && this.#isInShutdownGrace(owner)) {
       return [
         this.#refuse(
           request,
@@ -185,7 +187,7 @@ export class HostFencer<Asker> {
         ),
       ];
     }
-    if (deadHost.phases.is('dead') && this.#knowledge.recordOf(owner)?.hasExpiringCredentials) {
+    if (deadHost.phases.is('dead') && this.#knowledge.hostRecordOf(owner)?.hasExpiringCredentials) {
       return [
         { type: 'answer', asker: request.asker, outcome: failed(hostMayBeHealthyError(owner)) },
       ];
@@ -240,8 +242,8 @@ export class HostFencer<Asker> {
     deadHost.fencingDueUs = this.#nextAttemptUs();
   }
 
-  #isAwaited(host: string): boolean {
-    return shutdownWaitMs(this.#knowledge.recordOf(host), this.#settings.shutdownMs) > 0;
+  #isInShutdownGrace(host: string): boolean {
+    return shutdownWaitMs(this.#knowledge.hostRecordOf(host), this.#settings.shutdownMs) > 0;
   }
 
   #nextAttemptUs(): number {

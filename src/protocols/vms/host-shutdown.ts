@@ -76,13 +76,17 @@ export class HostShutdown {
   #remainingVms: readonly string[] = [];
 
   constructor({ vms, timeoutMs }: ShutdownSettings, nowUs: number) {
-    const migrates = vms === 'migrate';
-    this.#phases = new Phases('the shutdown', TRANSITIONS, migrates ? 'announcing' : 'stopping');
+    const shouldMigrateVms = vms === 'migrate';
+    this.#phases = new Phases(
+      'the shutdown',
+      TRANSITIONS,
+      shouldMigrateVms ? 'announcing' : 'stopping',
+    );
     this.#beganUs = nowUs;
     this.#lastEvacuationActivityUs = nowUs;
     this.#timeoutUs = timeoutMs * 1000;
     this.#graceUs = Math.min(GRACE_MAX_US, this.#timeoutUs);
-    this.#evacuationDeadlineUs = nowUs + (migrates ? this.#timeoutUs : this.#graceUs);
+    this.#evacuationDeadlineUs = nowUs + (shouldMigrateVms ? this.#timeoutUs : this.#graceUs);
   }
 
   get progress(): ShutdownProgress {
@@ -95,13 +99,13 @@ export class HostShutdown {
     const { nowUs, vms, migrations } = input;
     const names = [...vms.map(({ name }) => name), ...migrations.map(({ vm }) => vm)];
     this.#remainingVms = [...new Set(names)];
-    const cancels = migrations
+    const cancelEffects = migrations
       .filter(({ isLeaving }) => !isLeaving || nowUs >= this.#evacuationDeadlineUs)
       .flatMap(({ migrationId }) => this.#rateLimited({ type: 'cancel', migrationId }, nowUs));
-    const stops = vms
+    const stopEffects = vms
       .filter((vm) => this.#staysOnHost(vm, input))
       .flatMap((vm) => this.#stop(vm, nowUs));
-    return [...this.#advance(input), ...cancels, ...stops];
+    return [...this.#advance(input), ...cancelEffects, ...stopEffects];
   }
 
   #advance({ nowUs, migrations, plannedEvacuations }: ShutdownInput): readonly ShutdownEffect[] {

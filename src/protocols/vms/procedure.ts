@@ -21,7 +21,7 @@ import {
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import { Phases, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
-import type { DomainAction, DomainKnowledge, DomainRead } from './domains/knowledge.ts';
+import type { DomainAction, DomainKnowledge, DomainReadResult } from './domains/knowledge.ts';
 
 /**
  * What this host currently knows about the cluster and its VMs. Its copy of the replicated log may
@@ -40,7 +40,7 @@ export interface HostKnowledge {
   /** This host has begun to shut down. */
   readonly isShuttingDown: () => boolean;
   /** The latest report that another host has published, which may explain its silence. */
-  readonly recordOf: (
+  readonly hostRecordOf: (
     host: string,
   ) => Pick<HostRecord, 'shutdown' | 'hasExpiringCredentials' | 'ageMs'> | null;
   readonly hasAutostart: (vm: string) => boolean;
@@ -156,7 +156,7 @@ export interface BootAction {
   /** The epoch of a failover's claim. From now on the VM should run, even if this boot fails. */
   readonly failoverEpoch?: number;
   /** A `check` came first, so the VM is registered without delay. */
-  readonly isChecked?: true;
+  readonly wasBootChecked?: true;
 }
 
 /**
@@ -172,15 +172,15 @@ export type VmAction =
   | { readonly type: 'ask'; readonly host: string; readonly request: VmRequest }
   /**
    * Sends `request` to all of `hosts`. Completes once each of them has answered or failed. Their
-   * failures are ignored, unless `isStrict`.
+   * failures are ignored, unless `failsOnAnyError`.
    */
   | {
       readonly type: 'askAll';
       readonly hosts: readonly string[];
       readonly request: VmRequest;
-      readonly isStrict?: true;
+      readonly failsOnAnyError?: true;
       /** Failures with this code are never ignored. */
-      readonly failsWith?: ErrorCode;
+      readonly fatalErrorCode?: ErrorCode;
       readonly timeoutMs?: number;
     }
   /**
@@ -224,7 +224,7 @@ export type VmEffect<Result> =
   | { readonly type: 'finish'; readonly outcome: Outcome<Result> };
 
 export type VmInput =
-  | DomainRead
+  | DomainReadResult
   | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
   | { readonly type: 'surveyed'; readonly cluster: Cluster }
   | { readonly type: 'fenced'; readonly proof: FenceProof }

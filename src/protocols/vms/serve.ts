@@ -147,7 +147,8 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
       this.#lastEpoch = this.knowledge.log().histories.get(this.vm)?.lastEpoch ?? 0;
       return this.enter('recordingStop', { type: 'recordStop', epoch: this.#lastEpoch });
     }
-    if (phase === 'recordingStop' && this.knowledge.log().upgrade.isLatest) return this.#logStop();
+    if (phase === 'recordingStop' && this.knowledge.log().upgrade.hasReachedFormat4)
+      return this.#logStop();
     if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }

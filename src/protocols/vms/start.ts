@@ -5,7 +5,7 @@ import { assert } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, findHostFacts } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
-import { restartNoLongerWantedError, stoppedRefusal } from './boot.ts';
+import { restartNoLongerWantedError, stoppedDuringStartRefusal } from './boot.ts';
 import { secondCopyRefusal } from './choice.ts';
 import { APPLY_TIMEOUT_MS, notConfirmedError } from './errors.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
@@ -54,16 +54,16 @@ export class Start extends Procedure<Phase, VmPlace> {
   /** As in `BootAction`. The next host cannot tell that a stop came while an earlier one prepared. */
   #yieldsToStop = false;
 
-  /** `failedOn` makes it a restart, which avoids the hosts that could not boot the VM. */
+  /** `failedHosts` makes it a restart, which avoids the hosts that could not boot the VM. */
   constructor(
     vm: string,
     wanted: string | undefined,
     knowledge: HostKnowledge,
-    failedOn?: readonly string[],
+    failedHosts?: readonly string[],
   ) {
     super(vm, knowledge, TRANSITIONS);
     this.#requestedHost = wanted;
-    this.#failedHosts = failedOn;
+    this.#failedHosts = failedHosts;
   }
 
   /** A host's program is asked only once that host is chosen, so its refusal comes this late. */
@@ -89,22 +89,22 @@ export class Start extends Procedure<Phase, VmPlace> {
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        return this.#choose(input.cluster);
+        return this.#chooseBootHost(input.cluster);
       case 'admitting':
         assert(this.#search !== null, 'the search has begun');
         return this.#tryCandidate(this.#search.onAdmitAnswer(host, input));
       case 'freeingName':
         return this.#boot();
       case 'booting':
-        if (this.#isApplied()) return this.succeed({ vm, host });
+        if (this.#isStartInLocalLog()) return this.succeed({ vm, host });
         return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLY_TIMEOUT_MS });
       case 'awaitingLog':
-        if (this.#isApplied()) return this.succeed({ vm, host });
+        if (this.#isStartInLocalLog()) return this.succeed({ vm, host });
         return input.type === 'timeout' ? this.fail(notConfirmedError(vm, host)) : [];
     }
   }
 
-  #choose(cluster: Cluster): VmEffects<VmPlace> {
+  #chooseBootHost(cluster: Cluster): VmEffects<VmPlace> {
     const { vm, knowledge } = this;
     const needs = knowledge.needsOf(vm);
     if (!needs.ok) return this.fail(needs.error);
@@ -138,7 +138,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     const [vm, owner] = [this.vm, this.#owner];
     if (this.#failedHosts && !isRestartWanted(vm, this.knowledge))
       return this.fail(restartNoLongerWantedError(vm));
-    const stopRefusal = this.#yieldsToStop ? stoppedRefusal(vm, this.knowledge) : null;
+    const stopRefusal = this.#yieldsToStop ? stoppedDuringStartRefusal(vm, this.knowledge) : null;
     if (stopRefusal !== null) return this.fail(stopRefusal);
     if (owner === null || owner === this.#candidateHost) return this.#boot();
     return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });
@@ -150,7 +150,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     return this.enter('booting', { type: 'ask', host: this.#candidateHost, request });
   }
 
-  #isApplied(): boolean {
+  #isStartInLocalLog(): boolean {
     return this.knowledge.log().get(this.vm)?.owner === this.#candidateHost;
   }
 }

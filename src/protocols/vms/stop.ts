@@ -64,11 +64,11 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const host = this.#ownerHost;
     switch (phase) {
       case 'new':
-        return this.#mayBePreparing() ? this.#search() : this.#begin();
+        return this.#mayBePreparing() ? this.#searchForStartingHost() : this.#begin();
       case 'searching': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        const starter = input.cluster.hosts.find((each) => isStartingOn(each, vm));
-        return starter ? this.fail(stillStartingError(vm, starter.name)) : this.#begin();
+        const startingHost = input.cluster.hosts.find((each) => isStartingOn(each, vm));
+        return startingHost ? this.fail(stillStartingError(vm, startingHost.name)) : this.#begin();
       }
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
@@ -81,10 +81,10 @@ export class Stop extends Procedure<Phase, VmPlace> {
         return refusal === null ? this.#sendStopRequest() : this.fail(refusal);
       }
       case 'stopping':
-        if (this.#isApplied()) return this.succeed({ vm, host });
+        if (this.#isStopInLocalLog()) return this.succeed({ vm, host });
         return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLY_TIMEOUT_MS });
       case 'awaitingLog': {
-        if (this.#isApplied()) return this.succeed({ vm, host });
+        if (this.#isStopInLocalLog()) return this.succeed({ vm, host });
         if (input.type !== 'timeout') return [];
         const { force, alreadyOff } = this.#options;
         return this.fail(
@@ -104,7 +104,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     return knowledge.log().get(vm) === null && !wouldStopChangeState(vm, knowledge);
   }
 
-  #search(): VmEffects<VmPlace> {
+  #searchForStartingHost(): VmEffects<VmPlace> {
     const { vm, knowledge } = this;
     if (knowledge.isStartingOrAdopting(vm))
       return this.fail(stillStartingError(vm, knowledge.self));
@@ -168,7 +168,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
    * Whether this host has seen the stop in the replicated log: the VM has no owner, or has already
    * been started again.
    */
-  #isApplied(): boolean {
+  #isStopInLocalLog(): boolean {
     if (this.#endedOnAbsentOwner && isStopping(this.vm, this.knowledge)) return true;
     const entry = this.knowledge.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);

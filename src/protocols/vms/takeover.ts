@@ -67,7 +67,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        const spec = this.#spec();
+        const spec = this.#bootSpecOrRefusal();
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('checking', { type: 'check', spec: spec.value });
       }
@@ -96,7 +96,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     const { vm, knowledge } = this;
     // Check again that the VM can boot here, since powering off its owner may have taken a minute.
     // If it cannot, ownership stays unchanged until the next failover attempt.
-    const spec = this.#spec();
+    const spec = this.#bootSpecOrRefusal();
     if (!spec.ok) return this.fail(spec.error);
     const hostRefusal = hostUnavailableRefusal(knowledge);
     if (hostRefusal !== null) return this.fail(hostRefusal);
@@ -126,12 +126,12 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     // over. Booting registers the VM again, which would undo such a stop.
     if (knowledge.log().get(vm)?.epoch !== this.#fenceProof.epoch + 1)
       return this.fail(failoverSupersededError(vm));
-    const spec = this.#spec();
+    const spec = this.#bootSpecOrRefusal();
     if (!spec.ok) return this.fail(spec.error);
     const boot = bootAction(vm, spec.value, knowledge);
     return this.enter('booting', {
       ...boot,
-      isChecked: true,
+      wasBootChecked: true,
       failoverEpoch: this.#fenceProof.epoch + 1,
     });
   }
@@ -140,11 +140,11 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
    * The definition from which to boot the VM here. Fails if this host still has an old process of
    * the VM: taking ownership would revive that process, whose memory is older than the disks.
    */
-  #spec(): Outcome<StoredSpec> {
+  #bootSpecOrRefusal(): Outcome<StoredSpec> {
     const { self, hasProcess, bootSpec, isMigrating } = this.knowledge;
     if (isStopping(this.vm, this.knowledge)) return failed(restartNoLongerWantedError(this.vm));
-    const mayBeHere = hasProcess(this.vm) || isMigrating(this.vm);
-    return mayBeHere ? failed(oldProcessError(this.vm, self)) : bootSpec(this.vm, self);
+    const mayHaveLocalProcess = hasProcess(this.vm) || isMigrating(this.vm);
+    return mayHaveLocalProcess ? failed(oldProcessError(this.vm, self)) : bootSpec(this.vm, self);
   }
 }
 
@@ -174,7 +174,7 @@ export class FenceForPeer extends Procedure<'catchingUp' | 'fencing', FenceProof
 
 type AttestFencingPhase = 'catchingUp' | 'fencing' | 'attesting';
 
-const VOUCH_TRANSITIONS: ProcedureTransitions<AttestFencingPhase> = {
+const ATTEST_FENCING_TRANSITIONS: ProcedureTransitions<AttestFencingPhase> = {
   new: ['catchingUp'],
   catchingUp: ['fencing', 'ended'],
   fencing: ['attesting', 'ended'],
@@ -192,7 +192,7 @@ export class AttestFencing extends Procedure<AttestFencingPhase, void> {
   readonly #takeoverHost: string;
 
   constructor(vm: string, target: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, VOUCH_TRANSITIONS);
+    super(vm, knowledge, ATTEST_FENCING_TRANSITIONS);
     this.#takeoverHost = target;
   }
 
@@ -241,7 +241,7 @@ export class DropCopies extends Procedure<'dropping', void> {
 }
 
 function hasOwnerRestarted({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
-  return log().bootOf(owner)?.bootCount !== bootCount;
+  return log().lastBootOf(owner)?.bootCount !== bootCount;
 }
 
 function oldProcessError(vm: string, host: string): DwcpError {

@@ -44,8 +44,8 @@ export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
       // Truncate a torn write, or new records would be appended after the torn bytes.
       const truncateTornTail: Step = (next) =>
         disk.truncate(newestFile.name, outcome.value.endsAt, next);
-      runInSequence([...removeOlderFiles, truncateTornTail], (tidied) =>
-        done(tidied.ok ? outcome : tidied),
+      runInSequence([...removeOlderFiles, truncateTornTail], (cleanupOutcome) =>
+        done(cleanupOutcome.ok ? outcome : cleanupOutcome),
       );
     });
   });
@@ -92,10 +92,10 @@ class FilePbftLog implements PbftLog {
   #replacesLog = false;
   #isBusy = false;
 
-  constructor(disk: Disk, file: number, endsAt: number) {
+  constructor(disk: Disk, file: number, endOffset: number) {
     this.#disk = disk;
     this.#fileNumber = file;
-    this.#endOffset = endsAt;
+    this.#endOffset = endOffset;
   }
 
   write(records: readonly PbftRecord[], replaces: boolean, done: Completion<void>): void {
@@ -106,10 +106,10 @@ class FilePbftLog implements PbftLog {
       this.#replacesLog = true;
     }
     this.#pendingWrites.push({ records: records.map(encodeRecord), done });
-    this.#next();
+    this.#flushPendingWrites();
   }
 
-  #next(): void {
+  #flushPendingWrites(): void {
     if (this.#isBusy || this.#pendingWrites.length === 0) return;
     const waiting = this.#pendingWrites;
     this.#pendingWrites = [];
@@ -118,7 +118,7 @@ class FilePbftLog implements PbftLog {
     const done: Completion<void> = (outcome) => {
       this.#isBusy = false;
       for (const each of waiting) each.done(outcome);
-      this.#next();
+      this.#flushPendingWrites();
     };
     if (this.#replacesLog) this.#begin(records, done);
     else this.#append(records, done);

@@ -27,12 +27,12 @@ export class ByteReader {
   }
 
   u8(): number {
-    const at = this.#take(1);
+    const at = this.#advanceOffset(1);
     return at < 0 ? 0 : (this.#bytes[at] ?? 0);
   }
 
   u32(): number {
-    const at = this.#take(4);
+    const at = this.#advanceOffset(4);
     if (at < 0) return 0;
     const bytes = this.#bytes;
     const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8) | ((bytes[at + 2] ?? 0) << 16);
@@ -48,7 +48,7 @@ export class ByteReader {
 
   /** Returns a copy, so that the result does not keep a large buffer alive. */
   raw(length: number): Uint8Array {
-    const at = this.#take(length);
+    const at = this.#advanceOffset(length);
     return at < 0 ? new Uint8Array() : this.#bytes.slice(at, at + length);
   }
 
@@ -64,7 +64,7 @@ export class ByteReader {
     }
   }
 
-  #take(count: number): number {
+  #advanceOffset(count: number): number {
     const at = this.#offset;
     if (this.failed || count > this.left) {
       this.failed = true;

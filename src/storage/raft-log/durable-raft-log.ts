@@ -72,7 +72,7 @@ export class DurableRaftLog implements RaftLog {
    * page cache, if a killed process never synced them or a failed sync marked them clean. If the
    * newest segment ends in damage, it is left as it is and a new segment is started.
    */
-  beginBoot(
+  persistRecoveredState(
     { lastBatch, isTailDamaged, partialSnapshot }: RecoveredLog,
     done: Completion<void>,
   ): void {
@@ -80,7 +80,7 @@ export class DurableRaftLog implements RaftLog {
     const work: Step[] = [...this.#voteSteps({ term, vote })];
     if (lastBatch !== null) {
       const { offset, bytes } = lastBatch;
-      work.push((next) => this.#segmentWriter.repeat(offset, bytes, next));
+      work.push((next) => this.#segmentWriter.rewriteAndSync(offset, bytes, next));
     }
     if (partialSnapshot !== null)
       work.push((next) => this.#disk.fdatasync(PARTIAL_SNAPSHOT_FILE, next));
@@ -135,10 +135,10 @@ export class DurableRaftLog implements RaftLog {
     this.#queue.push(operation);
     if (this.#isBusy) return;
     this.#isBusy = true;
-    this.#round();
+    this.#runNextBatch();
   }
 
-  #round(): void {
+  #runNextBatch(): void {
     const round = this.#takeBatch();
     const [head] = round;
     if (head === undefined) {
@@ -161,15 +161,15 @@ export class DurableRaftLog implements RaftLog {
 
   #finish(round: readonly QueuedOperation[], outcome: Outcome<void>): void {
     if (!outcome.ok) this.#terminalError ??= outcome.error;
-    const closes = round[0]?.kind === 'close';
-    if (closes)
+    const isCloseOperation = round[0]?.kind === 'close';
+    if (isCloseOperation)
       this.#terminalError ??= new DwcpError(
         'ERR_DWCP_CLOSED',
         'cannot read or save the cluster state on this host: its files are already closed',
         { hint: 'This is expected while the agent stops. Otherwise restart the agent.' },
       );
-    for (const { done } of round) done(closes ? succeeded(undefined) : outcome);
-    this.#round();
+    for (const { done } of round) done(isCloseOperation ? succeeded(undefined) : outcome);
+    this.#runNextBatch();
   }
 
   /** Takes the queued writes that can share the next sync. */
@@ -180,7 +180,7 @@ export class DurableRaftLog implements RaftLog {
     let bytes = estimatedBytesOf(head);
     for (; count < this.#queue.length; count += 1) {
       const next = this.#queue[count];
-      if (next === undefined || needsOwnRound(head) || needsOwnRound(next)) break;
+      if (next === undefined || needsOwnBatch(head) || needsOwnBatch(next)) break;
       if ((next.kind === 'chunk') !== (head.kind === 'chunk')) break;
       bytes += estimatedBytesOf(next);
       if (bytes > this.#options.batchBytes) break;
@@ -226,12 +226,12 @@ export class DurableRaftLog implements RaftLog {
         ({ hardState } = write);
         commit = hardState.commit;
         if (write.snapshot !== null) {
-          const installed = write.snapshot;
-          work.push((next) => this.#snapshotFiles.install(installed, next));
-          records.push({ type: 'snapshot', snapshot: installed, replacesLog: true });
-          snapshot = installed;
+          const installedSnapshot = write.snapshot;
+          work.push((next) => this.#snapshotFiles.install(installedSnapshot, next));
+          records.push({ type: 'snapshot', snapshot: installedSnapshot, replacesLog: true });
+          snapshot = installedSnapshot;
           compacted = null;
-          last = { index: installed.index, term: installed.term };
+          last = { index: installedSnapshot.index, term: installedSnapshot.term };
           dropThroughIndex = Number.POSITIVE_INFINITY;
         }
         for (const entry of write.entries) records.push({ type: 'entry', entry });
@@ -251,7 +251,7 @@ export class DurableRaftLog implements RaftLog {
       commit,
       snapshot,
       compacted,
-      lastLostPosition: remainingLostEnd(lastLostPosition, last),
+      lastLostPosition: positionIfStillLost(lastLostPosition, last),
     };
     work.push((next) => {
       for (const record of records) {
@@ -261,7 +261,8 @@ export class DurableRaftLog implements RaftLog {
       this.#summary = nextSummary;
       this.#segmentWriter.append(records, nextSummary, next);
     });
-    if (dropThroughIndex > 0) work.push((next) => this.#drop(dropThroughIndex, next));
+    if (dropThroughIndex > 0)
+      work.push((next) => this.#dropCompactedSegments(dropThroughIndex, next));
     return work;
   }
 
@@ -289,7 +290,7 @@ export class DurableRaftLog implements RaftLog {
    * Removes the segment files whose entries have all been compacted. The oldest goes first, so that
    * a crash leaves no gap in the log.
    */
-  #drop(throughIndex: number, done: Completion<void>): void {
+  #dropCompactedSegments(throughIndex: number, done: Completion<void>): void {
     const work: Step[] = [];
     while ((this.#olderSegments[0]?.lastIndex ?? Number.POSITIVE_INFINITY) <= throughIndex) {
       const dropped = this.#olderSegments.shift();
@@ -300,11 +301,11 @@ export class DurableRaftLog implements RaftLog {
   }
 }
 
-function remainingLostEnd(lost: LogPosition | null, last: LogPosition): LogPosition | null {
+function positionIfStillLost(lost: LogPosition | null, last: LogPosition): LogPosition | null {
   return lost === null || isAtOrBeyond(last, lost) ? null : lost;
 }
 
-function needsOwnRound(operation: QueuedOperation): boolean {
+function needsOwnBatch(operation: QueuedOperation): boolean {
   if (operation.kind === 'close') return true;
   if (operation.kind !== 'write') return false;
   const { write } = operation;

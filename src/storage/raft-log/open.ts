@@ -33,7 +33,7 @@ export function openRaftLog(
       return createLog(disk, identity, initialState, digest, effectiveOptions, done);
     const log = createDurableLog(disk, identity, digest, effectiveOptions, recovered);
     const opened = { log, restored: restoredStateOf(recovered) };
-    log.beginBoot(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
+    log.persistRecoveredState(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
   });
 }
 

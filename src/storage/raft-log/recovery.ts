@@ -10,7 +10,7 @@ import type { Entry, Snapshot } from '../../protocols/raft/data.ts';
 import { isAtOrBeyond, type LogPosition } from '../../protocols/raft/log.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
+import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import {
   type LogSummary,
   readSegmentHeader,
@@ -109,10 +109,10 @@ function findSegmentsAndVote(
   const allSegmentNumbers = files
     .flatMap(({ name }) => segmentNumberOf(name) ?? [])
     .sort((a, b) => a - b);
-  const hasState = files.some(({ name }) => name === VOTE_FILE);
-  const vote = hasState ? readVote(state, identity, VOTE_FILE) : null;
+  const hasVoteFile = files.some(({ name }) => name === VOTE_FILE);
+  const vote = hasVoteFile ? readVote(state, identity, VOTE_FILE) : null;
   if (allSegmentNumbers.length === 0) {
-    if (!hasState || vote?.newestSegment === 0) return null;
+    if (!hasVoteFile || vote?.newestSegment === 0) return null;
     throw corruptLogError(
       RAFT_LOG_DIRECTORY,
       0,
@@ -140,17 +140,17 @@ function readSegments(
 ): void {
   const sizes = new Map(files.map(({ name, size }) => [name, size]));
   function* readAll(): Steps<readonly LoadedSegment[]> {
-    const reads: LoadedSegment[] = [];
+    const loadedSegments: LoadedSegment[] = [];
     for (const sequence of segmentNumbers) {
       const file = segmentFile(sequence);
       const bytes = yield* call<Uint8Array>((next) =>
         disk.readAt(file, 0, sizes.get(file) ?? 0, next),
       );
-      reads.push(parseSegment(file, bytes, sequence, identity));
+      loadedSegments.push(parseSegment(file, bytes, sequence, identity));
     }
-    return reads;
+    return loadedSegments;
   }
-  runPlainSteps(readAll(), done);
+  runStepsWithoutClock(readAll(), done);
 }
 
 function parseSegment(
@@ -217,8 +217,19 @@ function replaySegments(
   if (end === null) throw corruptLogError(RAFT_LOG_DIRECTORY, 0, 'no segment');
   const { last, commit, snapshot, compacted } = log;
   const vote = recoverVote(stored, last);
-  const lostEnd = lastLostPositionOf(newest.header.lastLostPosition, damage, last, vote.term);
-  const summary: LogSummary = { last, commit, snapshot, compacted, lastLostPosition: lostEnd };
+  const lastLostPosition = lastLostPositionOf(
+    newest.header.lastLostPosition,
+    damage,
+    last,
+    vote.term,
+  );
+  const summary: LogSummary = {
+    last,
+    commit,
+    snapshot,
+    compacted,
+    lastLostPosition: lastLostPosition,
+  };
   const entries = log.entries(oldest.file);
   const isTailDamaged = damage !== null;
   return { vote, summary, entries, segments: spans, end, lastBatch, isTailDamaged };
@@ -327,7 +338,7 @@ function removeUnreferencedFiles(
       const sequence = segmentNumberOf(name);
       return sequence !== null && sequence < oldest;
     });
-  runPlainSteps(
+  runStepsWithoutClock(
     callEach(unreferencedFiles, (name, next) => disk.remove(name, next)),
     (outcome) => done(outcome.ok ? succeeded(recovered) : outcome),
   );

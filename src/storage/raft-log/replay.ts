@@ -12,7 +12,7 @@ export class LogReplayer {
   #entries: Entry[] = [];
   #positionBeforeEntries: LogPosition;
   #last: LogPosition;
-  #commit: number;
+  #commitIndex: number;
   #snapshot: Snapshot;
   #compacted: LogPosition | null;
 
@@ -20,7 +20,7 @@ export class LogReplayer {
   constructor({ last, commit, snapshot, compacted }: LogSummary) {
     this.#positionBeforeEntries = last;
     this.#last = last;
-    this.#commit = commit;
+    this.#commitIndex = commit;
     this.#snapshot = snapshot;
     this.#compacted = compacted;
   }
@@ -29,7 +29,7 @@ export class LogReplayer {
     return this.#last;
   }
   get commit(): number {
-    return this.#commit;
+    return this.#commitIndex;
   }
   get snapshot(): Snapshot {
     return this.#snapshot;
@@ -52,7 +52,7 @@ export class LogReplayer {
         `the log ends at ${this.#last.index}, but a batch header says ${index}`,
       );
     }
-    this.#commit = header.commit;
+    this.#commitIndex = header.commit;
   }
 
   /** The entries after the compacted part, or after the snapshot if nothing is compacted. */
@@ -81,7 +81,7 @@ export class LogReplayer {
         // leader's snapshot may have been installed while this replica was still saving its own.
         if (!record.replacesLog && record.snapshot.index <= this.#snapshot.index) return true;
         this.#snapshot = record.snapshot;
-        if (record.replacesLog) this.#replace(record.snapshot);
+        if (record.replacesLog) this.#resetToSnapshot(record.snapshot);
         return true;
     }
   }
@@ -101,7 +101,7 @@ export class LogReplayer {
     return true;
   }
 
-  #replace({ index, term }: Snapshot): void {
+  #resetToSnapshot({ index, term }: Snapshot): void {
     this.#entries = [];
     this.#positionBeforeEntries = { index, term };
     this.#last = { index, term };

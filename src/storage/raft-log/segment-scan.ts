@@ -97,9 +97,13 @@ function findTailDamage(
   { file, sequence, nextBatchSequence }: ScanOptions,
   intactBatchCount: number,
 ): TailDamage | null {
-  const lastByte = lastNonZeroOffset(bytes, at);
-  if (lastByte < 0) return null;
-  for (let probeOffset = at + SECTOR_BYTES; probeOffset <= lastByte; probeOffset += SECTOR_BYTES) {
+  const lastDataOffset = lastNonZeroOffset(bytes, at);
+  if (lastDataOffset < 0) return null;
+  for (
+    let probeOffset = at + SECTOR_BYTES;
+    probeOffset <= lastDataOffset;
+    probeOffset += SECTOR_BYTES
+  ) {
     const laterHeader = readBatchHeader(bytes, sequence, probeOffset);
     if (
       laterHeader !== null &&
@@ -113,7 +117,7 @@ function findTailDamage(
       );
     }
   }
-  const bodyBytes = Math.max(0, lastByte + 1 - at - BATCH_HEADER_BYTES);
+  const bodyBytes = Math.max(0, lastDataOffset + 1 - at - BATCH_HEADER_BYTES);
   return { at, entriesMax: Math.ceil(bodyBytes / ENTRY_RECORD_BYTES_MIN) };
 }
 

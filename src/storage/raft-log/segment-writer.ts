@@ -106,16 +106,16 @@ export class SegmentWriter {
       nextBatchSequence: nextBatchSequence + 1,
     };
     if (fileBytes === previousFileBytes) return write(done);
-    const isLarge = bytes.length * ZERO_FILL_BATCHES_MIN >= fileBytes - end;
+    const isLargeBatch = bytes.length * ZERO_FILL_BATCHES_MIN >= fileBytes - end;
     const grow: Step = (next) =>
-      isLarge
-        ? this.#lengthen(fileBytes, next)
+      isLargeBatch
+        ? this.#growSparsely(fileBytes, next)
         : this.#writeZeros(previousFileBytes, fileBytes, next);
     runInSequence([grow, write], done);
   }
 
   /** Rewrites and syncs bytes that the file already holds. */
-  repeat(offset: number, bytes: Uint8Array, done: Completion<void>): void {
+  rewriteAndSync(offset: number, bytes: Uint8Array, done: Completion<void>): void {
     this.#writeAndSync(offset, bytes, done);
   }
 
@@ -135,7 +135,7 @@ export class SegmentWriter {
    * Grows the file sparsely. Used for large batches, where writing zeros first would double the
    * disk's work.
    */
-  #lengthen(to: number, done: Completion<void>): void {
+  #growSparsely(to: number, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
     this.#changeAndSync(to, (next) => this.#disk.truncate(name, to, next), done);
   }

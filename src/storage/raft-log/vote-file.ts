@@ -7,7 +7,7 @@
 import type { ReplicaId, Term } from '../../protocols/raft/data.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { MAGIC_STATE, readFileHeader, writeFileHeader } from './formats/file-header.ts';
+import { MAGIC_VOTE, readFileHeader, writeFileHeader } from './formats/file-header.ts';
 
 /** The vote file holds two copies of the term and vote, each in a disk block of its own. */
 const VOTE_COPY_BYTES = 4096;
@@ -35,7 +35,7 @@ export function encodeVoteFile(
   identity: RaftLogIdentity,
   stored: StoredVote,
 ): Uint8Array<ArrayBuffer> {
-  const copy = writeFileHeader(MAGIC_STATE, identity, (to) => {
+  const copy = writeFileHeader(MAGIC_VOTE, identity, (to) => {
     to.u64(stored.sequence);
     to.u64(stored.term);
     to.u64(stored.vote ?? 0);
@@ -70,7 +70,7 @@ function readVoteCopy(
   name: string,
 ): StoredVote | null {
   try {
-    const { body } = readFileHeader(file, at, MAGIC_STATE, identity, name);
+    const { body } = readFileHeader(file, at, MAGIC_VOTE, identity, name);
     const sequence = body.u64();
     const term = body.u64();
     const vote = body.u64();

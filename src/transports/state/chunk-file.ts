@@ -5,7 +5,7 @@
  */
 import { webcrypto } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
-import { STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
+import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const PAGE_BYTES = 4_096;
@@ -22,7 +22,7 @@ export function paddedBytes({ storedBytes }: StateChunk): number {
 
 /** Validates a chunk list from a peer or the disk, because each hash becomes a file name. */
 export function isValidChunkList(value: unknown): value is readonly StateChunk[] {
-  return Array.isArray(value) && value.length <= STATE_LIMITS.chunks && value.every(isChunk);
+  return Array.isArray(value) && value.length <= SHARED_STATE_LIMITS.chunks && value.every(isChunk);
 }
 
 function isChunk(value: Partial<StateChunk> | null): boolean {
@@ -31,7 +31,7 @@ function isChunk(value: Partial<StateChunk> | null): boolean {
     /^[0-9a-f]{64}$/.test(hash) &&
     storedBytes > 0 &&
     storedBytes <= sizeBytes &&
-    sizeBytes <= STATE_LIMITS.chunkBytes
+    sizeBytes <= SHARED_STATE_LIMITS.chunkBytes
   );
 }
 

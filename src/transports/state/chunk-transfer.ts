@@ -43,7 +43,7 @@ class TransferLifetime {
     };
   });
 
-  async carry(region: Region, open: () => { close(): void }): Promise<void> {
+  async runUntilEnded(region: Region, open: () => { close(): void }): Promise<void> {
     try {
       const transfer = this.#isOver ? null : open();
       const error = await this.#endResult;
@@ -63,7 +63,7 @@ export function serveChunk(
   const lifetime = new TransferLifetime();
   const ended = withFile(path, 'r+', ({ fd }) => {
     const region = mapRegion({ fd, sizeBytes: paddedBytes(chunk), offsetBytes: 0 });
-    return lifetime.carry(region, () => {
+    return lifetime.runUntilEnded(region, () => {
       const pages = createPageSet(region.sizeBytes / PAGE_BYTES);
       pages.addAll();
       const sender = link.sendPages(
@@ -95,7 +95,7 @@ export function receiveChunkToFile(
     await file.truncate(paddedBytes(chunk));
     const image = new DiskImage(paddedBytes(chunk), null, file.fd);
     const region = image.writeRegion();
-    const transferEnded = lifetime.carry(region, () => {
+    const transferEnded = lifetime.runUntilEnded(region, () => {
       const receiver = link.receivePages(
         { transferId, epoch: CHUNK_TRANSFER_EPOCH, region },
         ({ error }) => lifetime.end(error),

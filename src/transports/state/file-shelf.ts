@@ -8,7 +8,7 @@ import {
   type ChunkReceiveEvent,
   type ChunkReceiver,
   type ChunkTransfer,
-  STATE_LIMITS,
+  SHARED_STATE_LIMITS,
   type StateManifest,
   type StateName,
   type StateStore,
@@ -77,7 +77,7 @@ export class FileShelf implements StateStore {
   list(): Promise<readonly StateManifest[]> {
     return this.#runSerialized(async () => {
       const manifests: StateManifest[] = [];
-      for (const directory of await this.#names()) {
+      for (const directory of await this.#stateDirectoryNames()) {
         const [origin = '', name = ''] = directory.split('@');
         const chunks = await this.#stateDirectory({ origin, name }).chunks();
         if (chunks !== null) manifests.push({ origin, name, chunks });
@@ -100,14 +100,14 @@ export class FileShelf implements StateStore {
     await Promise.all([this.#queueTail, ...this.#runningTransfers]);
   }
 
-  async #names(): Promise<readonly string[]> {
+  async #stateDirectoryNames(): Promise<readonly string[]> {
     return (await readdir(this.#root).catch(fallbackOnEnoent([]))).sort();
   }
 
   async #createStateDirectory(state: StateName): Promise<StateDirectory> {
     const directory = this.#stateDirectory(state);
-    const names = await this.#names();
-    if (names.length >= STATE_LIMITS.states && !names.includes(basename(directory.path))) {
+    const names = await this.#stateDirectoryNames();
+    if (names.length >= SHARED_STATE_LIMITS.states && !names.includes(basename(directory.path))) {
       const what = `cannot store another shared state (named data that a program publishes to other hosts): ${this.#root} is at its limit of ${names.length} states: ${names.join(', ')}`;
       throw new DwcpError('ERR_DWCP_LIMIT', what, {
         hint: 'The calling program must first remove one with state.remove().',

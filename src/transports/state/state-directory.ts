@@ -5,7 +5,7 @@
  */
 import { readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
+import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
 import {
   isValidChunkList,
@@ -63,7 +63,7 @@ export class StateDirectory {
     if (missingChunk !== undefined) throw this.#damagedStateError(missingChunk.hash);
     const text = Buffer.from(JSON.stringify(chunks));
     await syncDirectory(this.path);
-    await this.#replace(MANIFEST_FILE, `${MANIFEST_FILE}.new`, text, text.length);
+    await this.#writeFileAtomically(MANIFEST_FILE, `${MANIFEST_FILE}.new`, text, text.length);
     await Promise.all(
       [this.path, dirname(this.path), dirname(dirname(this.path))].map(syncDirectory),
     );
@@ -71,7 +71,7 @@ export class StateDirectory {
   }
 
   async write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
-    const { chunkBytes } = STATE_LIMITS;
+    const { chunkBytes } = SHARED_STATE_LIMITS;
     const offsets = Array.from(
       { length: Math.ceil(bytes.length / chunkBytes) },
       (_, at) => at * chunkBytes,
@@ -79,7 +79,7 @@ export class StateDirectory {
     const chunks = await mapConcurrently(offsets, async (offset) => {
       const { chunk, stored } = await packChunk(bytes.subarray(offset, offset + chunkBytes));
       if (await this.#readStoredChunk(chunk)) return chunk;
-      await this.#replace(chunk.hash, `${offset}.new`, stored, paddedBytes(chunk));
+      await this.#writeFileAtomically(chunk.hash, `${offset}.new`, stored, paddedBytes(chunk));
       return chunk;
     });
     await this.commit(chunks);
@@ -111,7 +111,7 @@ export class StateDirectory {
     ).catch(fallbackOnEnoent(null));
   }
 
-  async #replace(
+  async #writeFileAtomically(
     name: string,
     temporaryName: string,
     bytes: Uint8Array,

@@ -45,7 +45,7 @@ export const path: Validator<string> = {
 };
 
 /** One command-line argument. */
-export const argument: Validator<string> = {
+export const commandArgument: Validator<string> = {
   allowed: 'text without a zero byte',
   read: (value) => (typeof value === 'string' && !value.includes('\0') ? value : null),
 };

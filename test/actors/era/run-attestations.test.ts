@@ -21,7 +21,7 @@ test('under PBFT, a source accepts "VM resumed" only with the destination\'s sig
   const isAccepted = (attestation: Uint8Array | null = null): boolean => {
     const envelope = { resumed: { migrationId: 'm2', word: attestation } };
     return (
-      new MigrationEffectRunner('m2', null, dependencies).translate({
+      new MigrationEffectRunner('m2', null, dependencies).inputForLinkEvent({
         type: 'envelope',
         envelope,
       }) !== null

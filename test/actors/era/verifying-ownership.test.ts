@@ -42,7 +42,7 @@ function prepared(engine: EngineName) {
     run: () => {
       while (queue.length > 0) {
         queue.shift()?.();
-        log.hooks().onApplied(0);
+        log.activeStateHooks().onApplied(0);
       }
       return answers;
     },

@@ -11,7 +11,7 @@ for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
     };
     const dependencies = {
       guests: new Map([['vm', { hasExited: true }]]),
-      sessions: { sourceOf: () => source },
+      sessions: { sourceSessionOf: () => source },
     };
     new Claims(dependencies as never).guestExited('vm');
     assert.deepEqual(received, [{ type: 'copyGone' }]);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { votersOf } from '../../../src/actors/consensus/voters.ts';
+import { configuredInitialVoters } from '../../../src/actors/consensus/voters.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
 import { OffRecords } from '../../../src/actors/node/custody/off-records.ts';
 import type { NodeMessage } from '../../../src/actors/node/messages.ts';
@@ -182,13 +182,20 @@ describe('the voters of a cluster', () => {
   ];
 
   it('default to this host and all its peers', () => {
-    assert.deepEqual(votersOf({ id: 'a', peers }), ['a', 'b', 'c']);
-    assert.deepEqual(votersOf({ id: 'a', peers, group: { voters: [] } }), ['a', 'b', 'c']);
-    assert.deepEqual(votersOf({ id: 'a', peers: [] }), ['a']);
+    assert.deepEqual(configuredInitialVoters({ id: 'a', peers }), ['a', 'b', 'c']);
+    assert.deepEqual(configuredInitialVoters({ id: 'a', peers, group: { voters: [] } }), [
+      'a',
+      'b',
+      'c',
+    ]);
+    assert.deepEqual(configuredInitialVoters({ id: 'a', peers: [] }), ['a']);
   });
 
   it('need not include this host', () => {
-    assert.deepEqual(votersOf({ id: 'a', peers, group: { voters: ['b', 'c'] } }), ['b', 'c']);
+    assert.deepEqual(configuredInitialVoters({ id: 'a', peers, group: { voters: ['b', 'c'] } }), [
+      'b',
+      'c',
+    ]);
   });
 
   it('are refused with a configuration error if a voter is unknown or listed twice', () => {
@@ -196,7 +203,7 @@ describe('the voters of a cluster', () => {
       ['a', 'd'],
       ['a', 'b', 'b'],
     ]) {
-      const refuse = (): unknown => votersOf({ id: 'a', peers, group: { voters } });
+      const refuse = (): unknown => configuredInitialVoters({ id: 'a', peers, group: { voters } });
       assert.throws(refuse, { code: 'ERR_DWCP_CONFIG' }, voters.join());
     }
   });
@@ -206,7 +213,7 @@ describe('a VM whose process exited during a migration that has not finished yet
   it('cannot be adopted again, and the error says that it is in a migration', async () => {
     const host = new Host();
     await host.adopt('vm');
-    host.view.endedInMigration.add('vm');
+    host.view.vmsExitedInMigration.add('vm');
     const again = await host.adopt('vm');
     assert.match(again.ok ? 'started' : again.error.message, /is in a migration/);
   });

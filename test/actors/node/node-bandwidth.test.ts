@@ -35,7 +35,7 @@ function wire(defaultBytesPerSec: number = 0): Wire {
         return 'accepted';
       },
     };
-    links.up({ type: 'linkUp', peer, bulk, link, peerRestarted: false, features: [] });
+    links.onLinkUp({ type: 'linkUp', peer, bulk, link, peerRestarted: false, features: [] });
     table.apply(peer);
   };
   return { view, table, rates, operators, up };
@@ -45,9 +45,9 @@ test("a migration's bandwidth limit applies to its link, can be changed at once,
   const { table, rates, up, view } = wire();
   up('b');
   assert.equal(rates.get('b'), 0);
-  table.setMigration('m1', 'b', 100);
+  table.setMigrationLimit('m1', 'b', 100);
   assert.equal(rates.get('b'), 100);
-  table.setMigration('m1', 'b', 300);
+  table.setMigrationLimit('m1', 'b', 300);
   assert.deepEqual([rates.get('b'), view.bandwidthLimitByPeer.get('b')], [300, 300]);
   table.forget('m1');
   assert.equal(rates.get('b'), 0);
@@ -57,20 +57,20 @@ test('migrations on one link share the lowest of their bandwidth limits, and oth
   const { table, rates, up } = wire();
   up('b');
   up('c');
-  table.setPeer('b', 500);
-  table.setMigration('m1', 'b', 400);
-  table.setMigration('m2', 'b', 200);
-  table.setMigration('m3', 'b', 0);
+  table.setPeerLimit('b', 500);
+  table.setMigrationLimit('m1', 'b', 400);
+  table.setMigrationLimit('m2', 'b', 200);
+  table.setMigrationLimit('m3', 'b', 0);
   assert.deepEqual([rates.get('b'), rates.get('c')], [200, 0]);
   table.forget('m2');
   assert.equal(rates.get('b'), 400);
-  table.setMigration('m1', 'b', 900);
+  table.setMigrationLimit('m1', 'b', 900);
   assert.equal(rates.get('b'), 500);
 });
 
 test('a bandwidth limit set before a link is up applies when the link connects and when it reconnects', () => {
   const { table, rates, up } = wire(70);
-  table.setPeer('b', 30);
+  table.setPeerLimit('b', 30);
   assert.equal(rates.size, 0);
   up('b');
   up('c');
@@ -105,22 +105,22 @@ test('the CPU limit caps the bandwidth of sending links, and leaves an idle link
       sent.set(peer, (sent.get(peer) ?? 0) + count);
       usedUs += count / 1000;
     }
-    governor.govern(context);
+    governor.updateBandwidthCaps(context);
   };
   pass({ b: 200e6 });
   assert.deepEqual([rates.get('b'), rates.get('c')], [500e6, 250e6]);
   pass({ b: 50e6, c: 50e6 });
   assert.deepEqual([rates.get('b'), rates.get('c')], [250e6, 250e6]);
-  table.setMigration('m1', 'b', 100e6);
+  table.setMigrationLimit('m1', 'b', 100e6);
   assert.equal(rates.get('b'), 100e6);
 });
 
 test("a link receives the operator's bandwidth limit separately from the limit derived from the CPU cap", () => {
   const { table, rates, operators, up } = wire();
   up('b');
-  table.setCpuCap('b', 50e6);
+  table.setCpuBandwidthCap('b', 50e6);
   const under = (bytesPerSec: number) => {
-    table.setMigration('m1', 'b', bytesPerSec);
+    table.setMigrationLimit('m1', 'b', bytesPerSec);
     return [rates.get('b'), operators.get('b')];
   };
   assert.deepEqual(under(0), [50e6, 0]);
@@ -135,10 +135,10 @@ test('a link that comes up for a pending migration is told the transfer size exa
   const told: LinkCommand[] = [];
   const tell = (command: LinkCommand) => (told.push(command) > 0 ? 'accepted' : 'full');
   const link: ActorRef<LinkCommand> = { path: '/link-b', incarnation: 1, tell };
-  links.willSend('b', 2 ** 30);
+  links.announceTransferSize('b', 2 ** 30);
   const bulk = {} as BulkLink;
-  links.up({ type: 'linkUp', peer: 'b', bulk, link, peerRestarted: false, features: [] });
-  links.announce('b');
-  links.announce('b');
+  links.onLinkUp({ type: 'linkUp', peer: 'b', bulk, link, peerRestarted: false, features: [] });
+  links.sendPendingTransferSize('b');
+  links.sendPendingTransferSize('b');
   assert.deepEqual(told, [{ type: 'willSend', bytes: 2 ** 30 }]);
 });

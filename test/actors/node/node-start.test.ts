@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
-import { saveNode } from '../../../src/identity/files.ts';
+import { saveNodeIdentity } from '../../../src/identity/files.ts';
 import {
   type DwcpNode,
   memoryGuest,
@@ -22,7 +22,10 @@ let options: StartNodeOptions;
 
 before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-start-'));
-  const identity = saveNode(join(directory, 'a'), await issueNode(await createAuthority(), 'a'));
+  const identity = saveNodeIdentity(
+    join(directory, 'a'),
+    await issueNode(await createAuthority(), 'a'),
+  );
   const listen = { host: '127.0.0.1', port: 0 };
   options = { id: 'a', listen, peers: [], dataDir: join(directory, 'data'), identity };
 });

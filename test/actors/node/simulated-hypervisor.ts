@@ -15,7 +15,7 @@ import type {
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
-import { perPageRun } from '../../../src/protocols/migration/digest-runs.ts';
+import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 
 /** One copy of a guest on one host. It stands in for the guest's process. */
@@ -76,7 +76,7 @@ export class SimulatedHypervisor implements Hypervisor {
       reference: copy.reference,
       loaded: (loaded) => this.#answer(loaded, undefined),
       digests: (firstPage, pageCount, answered) =>
-        this.#answer(answered, [perPageRun(this.#digests(firstPage, pageCount))]),
+        this.#answer(answered, [perPageDigestRun(this.#digests(firstPage, pageCount))]),
       resume: (resumed) => {
         copy.state = 'running';
         this.#answer(resumed, this.#guest(copy));

@@ -8,7 +8,7 @@ import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Browser, hasBrowser } from '../../../bench/web-ui/browser.ts';
 import { type MetricsServer, startMetricsServer } from '../../../src/agent/metrics-server.ts';
-import { PageAccess } from '../../../src/agent/web-ui/access.ts';
+import { WebUiAccess } from '../../../src/agent/web-ui/access.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
 import { FakeNode } from '../fake-node.ts';
 import { CONSENSUS, RECEIPT, STATUS } from '../samples.ts';
@@ -43,7 +43,7 @@ const RECORD = {
 
 const skip = hasBrowser() ? false : 'no chromium here: apt-get install -y chromium';
 const node = new FakeNode();
-const access = new PageAccess();
+const access = new WebUiAccess();
 let server: MetricsServer;
 let browser: Browser;
 let address: string;
@@ -102,7 +102,7 @@ test('a login link opens the web UI and its token is removed from the URL, and H
   skip,
 }, async () => {
   await browser.go('about:blank');
-  await browser.go(`${address}/moves#t=${access.invite('ann')}`);
+  await browser.go(`${address}/moves#t=${access.createLoginSecret('ann')}`);
   const text = await browser.textWith('web-1');
   assert.match(text, /Ends in \d+ to \d+ s\./);
   assert.match(text, /Does not converge/);

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { get, type IncomingMessage, request } from 'node:http';
 import { after, before, test } from 'node:test';
 import { type MetricsServer, startMetricsServer } from '../../../src/agent/metrics-server.ts';
-import { PageAccess } from '../../../src/agent/web-ui/access.ts';
-import { readPageFiles } from '../../../src/agent/web-ui/files.ts';
+import { WebUiAccess } from '../../../src/agent/web-ui/access.ts';
+import { readStaticFiles } from '../../../src/agent/web-ui/files.ts';
 import { until } from '../../util/until.ts';
 import { FakeNode } from '../fake-node.ts';
 import { STATUS } from '../samples.ts';
@@ -14,11 +14,11 @@ const LISTEN = { host: '127.0.0.1', port: 0 };
 const ROUTES = [
   ...['/', '/moves', '/vms', '/hosts', '/group', '/history', '/why', '/moves.json', '/events'],
   ...['/login', '/actions', '/plans', '/flags'],
-  ...readPageFiles().keys(),
+  ...readStaticFiles().keys(),
 ];
 const node = new FakeNode();
 let nowMs = 0;
-const access = new PageAccess(() => nowMs);
+const access = new WebUiAccess(() => nowMs);
 let server: MetricsServer;
 /** The session cookie of a user who opened a login link. */
 let cookie = '';
@@ -28,7 +28,7 @@ before(async () => {
     access,
     actions: ['move', 'cancel'],
   });
-  const { headers } = await post(access.invite('ann'));
+  const { headers } = await post(access.createLoginSecret('ann'));
   [cookie = ''] = headers['set-cookie']?.[0]?.split(';') ?? [];
 });
 after(() => server.close());
@@ -115,11 +115,11 @@ test('without a valid session, the HTML is served but data routes return 401', a
 });
 
 test('a login link works once, expires after a minute, and is not used up by a GET request', async () => {
-  const secret = access.invite('ann');
+  const secret = access.createLoginSecret('ann');
   assert.equal((await ask(`/login?${secret}`)).status, 405);
   assert.equal((await post(secret)).status, 204);
   assert.equal((await post(secret)).status, 401);
-  const old = access.invite('ann');
+  const old = access.createLoginSecret('ann');
   nowMs += 61_000;
   assert.equal((await post(old)).status, 401);
   assert.equal((await ask('/moves.json')).status, 200, 'a session lasts longer');
@@ -132,11 +132,19 @@ test('a cross-site POST is refused with 403', async () => {
     { 'sec-fetch-site': 'cross-site' },
     { 'sec-fetch-site': 'same-site' },
   ]) {
-    assert.equal((await post(access.invite('ann'), headers)).status, 403, JSON.stringify(headers));
+    assert.equal(
+      (await post(access.createLoginSecret('ann'), headers)).status,
+      403,
+      JSON.stringify(headers),
+    );
   }
   const own = { origin: `http://127.0.0.1:${server.port}` };
   for (const headers of [{}, own, { 'sec-fetch-site': 'same-origin' }]) {
-    assert.equal((await post(access.invite('ann'), headers)).status, 204, JSON.stringify(headers));
+    assert.equal(
+      (await post(access.createLoginSecret('ann'), headers)).status,
+      204,
+      JSON.stringify(headers),
+    );
     assert.equal((await post('wrong', headers)).status, 401, 'on to authentication');
   }
 });
@@ -206,7 +214,7 @@ test('an event stream client beyond the limit of 32 gets 503 with the reason, un
 });
 
 test('the compressed files of the web UI total less than 60 KB', () => {
-  const files = readPageFiles();
+  const files = readStaticFiles();
   const packed = [...files.values()].reduce((sum, file) => sum + file.gzipped.length, 0);
   assert.ok(files.size === 14 && packed < 60_000, `${packed} bytes`);
 });

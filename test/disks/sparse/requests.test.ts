@@ -12,8 +12,8 @@ import {
   createPageSet,
   createSparseRegion,
   DiskImage,
+  type DiskPageSelection,
   openDiskReader,
-  type WantedPages,
 } from '../../../src/native.ts';
 import { addBitmapArguments } from '../../../src/protocols/vmm/disks/bitmaps.ts';
 import { DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
@@ -61,7 +61,7 @@ after(async () => {
 });
 
 for (const isOlder of [false, true]) {
-  const passes: readonly [string, WantedPages, number][] = [
+  const passes: readonly [string, DiskPageSelection, number][] = [
     ['the first pass', {}, DISK_BYTES_MAX / 2 ** 36 + 2 * WRITTEN.length],
     ['a pass over the dirty blocks', { bitmap: 'dirty' }, 1],
   ];

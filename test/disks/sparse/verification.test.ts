@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeDigests, encodeDigests } from '../../../src/actors/migration/digest-wire.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
-import { perPageRun, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
+import { perPageDigestRun, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../../src/protocols/migration/types.ts';
 import {
   checkDiskSizesForPeer,
@@ -21,7 +21,7 @@ function readOf(data: readonly number[], firstPage: number, pageCount: number): 
   const first = firstPage - MEMORY_PAGES;
   const hole = (data.find((page) => page >= first) ?? Number.POSITIVE_INFINITY) - first;
   if (first < 0 || hole >= pageCount) return [{ pageCount, bytes: HOLE }];
-  const page = perPageRun(HOLE.with(0, 1));
+  const page = perPageDigestRun(HOLE.with(0, 1));
   return hole === 0 ? [page] : [{ pageCount: hole, bytes: HOLE }, page];
 }
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { AdminClient } from '../../../src/agent/admin-client.ts';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
-import { saveNode } from '../../../src/identity/files.ts';
+import { saveNodeIdentity } from '../../../src/identity/files.ts';
 import { freePorts } from '../../../src/lab/free-ports.ts';
 
 export interface Host {
@@ -32,7 +32,7 @@ export async function setUpHost(t: TestContext): Promise<Host> {
     id: 'a',
     listen: '127.0.0.1:0',
     dataDir: 'data',
-    identity: saveNode(directory, identity),
+    identity: saveNodeIdentity(directory, identity),
     admin: { listen: `127.0.0.1:${adminPort}` },
     metrics: { listen: `127.0.0.1:${metricsPort}` },
   };

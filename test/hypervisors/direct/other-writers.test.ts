@@ -15,7 +15,7 @@ import { acceleratorOf } from '../../../src/hypervisors/vmm/accelerator.ts';
 import { findOtherRamWriter } from '../../../src/hypervisors/vmm/direct/other-writers.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
-import { processes } from '../../../src/native.ts';
+import { processAddon } from '../../../src/native.ts';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { kill } from '../kill.ts';
@@ -168,8 +168,8 @@ const hasQuery = major > 6 || (major === 6 && minor >= 11);
 test('an unrelated process is ruled out without reading all its mappings, on Linux 6.11 and later', async (t) => {
   const [one, other] = [await startRamHolder(t, 2, 1), await startRamHolder(t, 1, 1)];
   const { device, inode } = other.files[0] ?? assert.fail();
-  assert.equal(processes.mayShareFile(other.pid, device, inode), true);
-  assert.equal(processes.mayShareFile(one.pid, device, inode), !hasQuery);
+  assert.equal(processAddon.mayShareFile(other.pid, device, inode), true);
+  assert.equal(processAddon.mayShareFile(one.pid, device, inode), !hasQuery);
   // Each VM's RAM has a file system of its own, so their inode numbers are equal.
-  assert.equal(processes.mayShareFile(other.pid, 'fff:ff', inode), !hasQuery);
+  assert.equal(processAddon.mayShareFile(other.pid, 'fff:ff', inode), !hasQuery);
 });

@@ -11,7 +11,7 @@ import { createPageSet, createRegion, digestPages, socketPair } from '../../../s
 import type { BulkLink } from '../../../src/ports/transport.ts';
 import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../src/protocols/vmm/transfer-ids.ts';
-import { dedicatedSocket } from '../../../src/transports/dedicated-socket.ts';
+import { wrapDedicatedSocket } from '../../../src/transports/dedicated-socket.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
 import { changed, hiddenChanges } from '../../util/same-crc.ts';
@@ -187,8 +187,8 @@ async function overConnection(t: TestContext, stream: Buffer) {
   const ram = qemu.loader.addBlock('ram', PAGES * PAGE_BYTES);
   const { feeder, events } = openFeeder(t, qemu, PAGES, NO_BYTES);
   const [near, far] = socketPair();
-  const take = feeder.allowConnection() ?? assert.fail('the RAM was not found');
-  take(dedicatedSocket(near));
+  const take = feeder.allowDedicatedConnection() ?? assert.fail('the RAM was not found');
+  take(wrapDedicatedSocket(near));
   closeSync(near);
   const source = new Socket({ fd: far }).on('error', () => {});
   t.after(() => source.destroy());

@@ -109,7 +109,7 @@ export class FaultyMigrations {
     );
     if (needsRunningGuest(scenario)) await this.#hurry(home.node);
     if (scenario.action === 'kill') {
-      await this.#cluster.exited(victim);
+      await this.#cluster.waitForExit(victim);
       if (victim === away) await this.#withoutDestination(scenario, home, migration);
       await delay(draw.below(100));
       await this.#comeBack(victim, victim === home.node ? away : home.node, isDouble, draw);

@@ -139,7 +139,7 @@ test('a QEMU in a chroot migrates with its local disk there and back, with an ag
   const limited = { to: 'b', disks: 'auto', maxBandwidth: 500_000_000 } as const;
   assert.equal((await migrate('a', 'jailed', limited)).memory, 'stream');
   process.kill(cluster.pid('b'), 'SIGKILL');
-  await cluster.exited('b');
+  await cluster.waitForExit('b');
   await cluster.restart('b');
   await ready(cluster);
   await until(async () => (await on('b').guests())[0]?.state === 'running', 'b manages it again');

@@ -5,7 +5,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import type { Link } from '../../../src/hypervisors/vmm/host/iproute.ts';
+import type { IpLink } from '../../../src/hypervisors/vmm/host/iproute.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { clientOf, heldCopyIsCurrent, ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
@@ -47,11 +47,11 @@ function migrate(vm: string, from: string, to: string): Promise<MigrationReceipt
     .finally(() => settled(cluster));
 }
 
-async function links(host: string): Promise<readonly Link[]> {
+async function links(host: string): Promise<readonly IpLink[]> {
   return JSON.parse(await cluster.host(host).run('ip', '-j', '-d', 'link'));
 }
 
-async function taps(host: string): Promise<readonly Link[]> {
+async function taps(host: string): Promise<readonly IpLink[]> {
   return (await links(host)).filter(({ linkinfo }) =>
     /tun|macvtap/.test(linkinfo?.info_kind ?? ''),
   );

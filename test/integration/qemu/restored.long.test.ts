@@ -101,7 +101,7 @@ async function migrateThroughDeath(host: Host, step: string, more: object = {}):
   armFailPoint(path, { step, action: 'kill', skip: 0, delayMs: 0 });
   const ended = migrate('a', { to: 'b', maxDowntimeMs: 5_000, ...more }).catch(() => {});
   await until(() => !isArmed(path), `${host} reaches "${step}"`);
-  await cluster.exited(host);
+  await cluster.waitForExit(host);
   await cluster.restart(host);
   await ended;
   // Two hosts can settle the outcome, but the next migration needs the link between a and b.

@@ -11,9 +11,9 @@ import {
   signHandOver,
 } from '../../../src/protocols/consensus/hand-over.ts';
 import {
+  EraSuccession,
+  type EraSuccessionEffect,
   type InheritedState,
-  Succession,
-  type SuccessionEffect,
 } from '../../../src/protocols/consensus/succession.ts';
 
 const VOTERS = [...'abcd'];
@@ -38,9 +38,9 @@ function certificate(hosts: string, change: Partial<HandOver> = {}): EraCertific
   };
 }
 
-function host(chain: readonly EraCertificate[] = [], state: Uint8Array = STATE): Succession {
+function host(chain: readonly EraCertificate[] = [], state: Uint8Array = STATE): EraSuccession {
   const regime = chain.at(-1)?.handOver ?? FIRST;
-  return new Succession({
+  return new EraSuccession({
     self: 'a',
     eraConfiguration: regime,
     inheritedState: { chain, state },
@@ -50,10 +50,10 @@ function host(chain: readonly EraCertificate[] = [], state: Uint8Array = STATE):
 }
 
 function tell(
-  core: Succession,
+  core: EraSuccession,
   peer: string,
   fields: dwcp.IEraMessage,
-): readonly SuccessionEffect[] {
+): readonly EraSuccessionEffect[] {
   const message = dwcp.EraMessage.decode(dwcp.EraMessage.encode(fields).finish());
   return core.step({ type: 'message', peer, message, nowUs: 0 });
 }
@@ -61,7 +61,7 @@ function tell(
 /**
  * Returns the state that a host in the first era inherits after exchanging messages with `other`.
  */
-function follow(other: Succession): InheritedState | null {
+function follow(other: EraSuccession): InheritedState | null {
   let [speaker, hearer] = [other, host()];
   let effects = other.step({ type: 'linkUp', peer: 'b', nowUs: 0 });
   while (effects[0]?.type === 'send') {

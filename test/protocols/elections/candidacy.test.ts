@@ -43,7 +43,7 @@ class Host {
 
   /** The core gets a step only for news, or at the time for which it has asked. */
   tick(): void {
-    if (this.#nowUs >= (this.core.wakeUs ?? Infinity)) this.step({ type: 'check' });
+    if (this.#nowUs >= (this.core.wakeAtUs ?? Infinity)) this.step({ type: 'check' });
     if (this.canReceive) this.#applyLease();
     if (this.#sent === null && this.#waiting !== null) {
       const sequence = this.proposed.push(this.#waiting);
@@ -98,7 +98,7 @@ class Host {
 }
 
 class World {
-  readonly leases = new Leases({ clusterId: () => 'c', recoveries: () => 0 });
+  readonly leases = new Leases({ clusterId: () => 'c', recoveryCount: () => 0 });
   readonly hosts: readonly Host[];
   nowMs = 0;
 

@@ -107,7 +107,7 @@ test('the RAM of an incoming domain whose QEMU is starting counts against free s
     launch: { isMerged: false },
   });
   const starting = (name: string) =>
-    arrivals.reserving(admitted, described(name), () => call(() => {}));
+    arrivals.withReservedRam(admitted, described(name), () => call(() => {}));
   const next = (): string => arrivals.choose(admitted, described('next')).sharedRamChange;
   const [one, two] = [starting('one'), starting('two')];
   one.next();

@@ -4,7 +4,7 @@ import {
   checkTmpfsSpace,
   memoryDeviceObstacle,
   obstacleToAddingSharedRam,
-  withDefinitionsBacking,
+  withBackingFromDefinition,
   withSharedRam,
 } from '../../../src/protocols/libvirt/direct/backing.ts';
 import { DirectDomainSource } from '../../../src/protocols/libvirt/direct/source.ts';
@@ -84,7 +84,7 @@ test('shared RAM that was added to a domain can be removed again', () => {
   for (const body of ['<locked/>', "<source type='memfd'/><access mode='shared'/>", SHARED]) {
     const definition = domain(`<memoryBacking>${body}</memoryBacking>`);
     assert.deepEqual(
-      withDefinitionsBacking(withSharedRam(definition, TMPFS), definition),
+      withBackingFromDefinition(withSharedRam(definition, TMPFS), definition),
       definition,
     );
   }

@@ -15,7 +15,7 @@ import {
   ReleaseDomain,
 } from '../../../src/protocols/vms/domains/adopt.ts';
 import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
-import { homeOf } from '../../../src/protocols/vms/domains/knowledge.ts';
+import { homeHostOf } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { ReconcileDomain } from '../../../src/protocols/vms/domains/reconcile.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
@@ -196,14 +196,14 @@ test("libvirt's definitions are reconciled with the log only after the host has 
 
 test("a domain's home host changes when it runs or migrates elsewhere, but not on a claim alone", () => {
   const spec = { ...SPEC, epoch: 1 };
-  assert.equal(homeOf(spec, HISTORY), 'b');
-  assert.equal(homeOf(spec, { ...HISTORY, ranEpoch: 1, migratedFrom: 'a' }), 'b');
-  assert.equal(homeOf(spec, { ...HISTORY, ranEpoch: 1 }), 'a');
-  assert.equal(homeOf(spec, { ...HISTORY, lastEpoch: 3, lastOwner: 'c' }), null);
+  assert.equal(homeHostOf(spec, HISTORY), 'b');
+  assert.equal(homeHostOf(spec, { ...HISTORY, ranEpoch: 1, migratedFrom: 'a' }), 'b');
+  assert.equal(homeHostOf(spec, { ...HISTORY, ranEpoch: 1 }), 'a');
+  assert.equal(homeHostOf(spec, { ...HISTORY, lastEpoch: 3, lastOwner: 'c' }), null);
   const disk = { drive: 'vda', file: '/d', format: 'raw', host: 'b', formerFiles: [], movedAt: 0 };
   const claimed = { ...HISTORY, lastEpoch: 3, lastOwner: 'c', images: [disk] };
-  assert.equal(homeOf(spec, claimed), 'b');
-  assert.equal(homeOf(spec, { ...claimed, unreportedOn: 'd' }), null);
+  assert.equal(homeHostOf(spec, claimed), 'b');
+  assert.equal(homeHostOf(spec, { ...claimed, unreportedOn: 'd' }), null);
 });
 
 test('a domain does not boot without its local files, or from the backing image of a snapshot', () => {

@@ -9,7 +9,7 @@ function climb(
   lanes: number[],
   speedOf: (lane: number, count: number) => number,
   seconds: number,
-  saturated = true,
+  isSaturated = true,
 ): { readonly counts: number[]; readonly effects: StreamTunerEffect[] } {
   const climber = new StreamCountTuner({
     streamsMin: 1,
@@ -23,7 +23,7 @@ function climb(
     const now = climber.step({
       nowUs: second * SECOND_US,
       elapsedUs: SECOND_US,
-      saturated,
+      isSaturated,
       lanes: lanes.map((lane) => ({ lane, ackedBytes: speedOf(lane, lanes.length) })),
     });
     effects.push(...now);
@@ -106,7 +106,7 @@ test('on a lossy path with slow streams, streams are added until the path is sat
     const effects = climber.step({
       nowUs: second * SECOND_US,
       elapsedUs: SECOND_US,
-      saturated: true,
+      isSaturated: true,
       lanes: lanes.map((lane) => ({ lane, ackedBytes: speedOf(lane, lanes.length) })),
     });
     for (const effect of effects) {

@@ -82,13 +82,13 @@ test('both sides run every step of a mode switch in order and end in the same mo
     lead.steps,
     MODE_STEPS.map((step) => `${step} internet`),
   );
-  assert.equal(lead.core.isSteady, false, 'the peer was not heard yet');
+  assert.equal(lead.core.isIdle, false, 'the peer was not heard yet');
   deliver(lead, follow);
   assert.deepEqual(follow.steps, lead.steps);
   assert.deepEqual(lead.outcomes(), ['inForce', 'waitUntil', 'agreed']);
   assert.deepEqual(follow.outcomes(), ['inForce', 'agreed']);
   assert.deepEqual([lead.core.mode, follow.core.mode], ['internet', 'internet']);
-  assert.ok(lead.core.isSteady && follow.core.isSteady);
+  assert.ok(lead.core.isIdle && follow.core.isIdle);
 });
 
 test('if a step fails locally, earlier steps are rolled back in reverse and the peer is not notified', () => {
@@ -104,7 +104,7 @@ test('if a step fails locally, earlier steps are rolled back in reverse and the 
     assert.deepEqual(lead.outcomes(), ['rolledBack']);
     assert.ok(lead.effects.every(({ type }) => type !== 'tell'));
     assert.deepEqual([lead.modes(), lead.core.mode], [['datacenter'], 'datacenter']);
-    assert.ok(lead.core.isSteady);
+    assert.ok(lead.core.isIdle);
   }
 });
 
@@ -153,7 +153,7 @@ test('after a link is lost during a mode switch, the mode is sent again and both
   begin(lead);
   lead.take('tell');
   lead.run({ type: 'linkLost', nowUs: 0 });
-  assert.ok(lead.core.isSteady);
+  assert.ok(lead.core.isIdle);
   const again = lead.core.resendMode();
   assert.ok(again.type === 'tell' && again.to === 'internet');
   const { attempt, to, reason } = again;

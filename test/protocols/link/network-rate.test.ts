@@ -52,9 +52,9 @@ test('a partial probe can show that the network is slow, but never that it is fa
 
 test('a rate is trusted for ten minutes after transfers last confirmed it', () => {
   const network = probed(118);
-  assert.ok(network.isTrusted(9 * MINUTE_US) && !network.isTrusted(10 * MINUTE_US));
+  assert.ok(network.isRateFresh(9 * MINUTE_US) && !network.isRateFresh(10 * MINUTE_US));
   sample(network, true, 110, 112);
-  assert.deepEqual([network.bytesPerSec, network.isTrusted(10 * MINUTE_US)], [118e6, true]);
+  assert.deepEqual([network.bytesPerSec, network.isRateFresh(10 * MINUTE_US)], [118e6, true]);
 });
 
 test('only a steady, saturated link lowers the rate estimate, which also triggers a probe', () => {
@@ -63,7 +63,7 @@ test('only a steady, saturated link lowers the rate estimate, which also trigger
   sample(network, true, 60, 150, 90);
   assert.equal(network.bytesPerSec, 5000e6);
   sample(network, true, 95);
-  assert.deepEqual([network.bytesPerSec, network.isTrusted(MINUTE_US)], [95e6, false]);
+  assert.deepEqual([network.bytesPerSec, network.isRateFresh(MINUTE_US)], [95e6, false]);
 });
 
 test('the rate estimate rises when the link exceeds it twice, but not after a single burst', () => {
@@ -71,7 +71,7 @@ test('the rate estimate rises when the link exceeds it twice, but not after a si
   sample(network, false, 20, 90, 25);
   assert.equal(network.bytesPerSec, 30e6);
   sample(network, false, 80, 70);
-  assert.deepEqual([network.bytesPerSec, network.isTrusted(MINUTE_US)], [70e6, false]);
+  assert.deepEqual([network.bytesPerSec, network.isRateFresh(MINUTE_US)], [70e6, false]);
 });
 
 test('a link with little to send is not estimated as slow', () => {

@@ -10,7 +10,7 @@ import {
   DestinationMachine,
   type DestinationOptions,
 } from '../../../src/protocols/migration/destination.ts';
-import { perPageRun } from '../../../src/protocols/migration/digest-runs.ts';
+import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import type {
   ArrivalRecord,
   IncomingRecord,
@@ -171,7 +171,7 @@ export class DestinationSide {
         const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
         const damaged = (this.#options.damagedPage ?? -1) - firstPage;
         if (damaged >= 0 && damaged < pageCount) digests[damaged * PAGE_DIGEST_BYTES] = 1;
-        const outcome = succeeded([perPageRun(digests)]);
+        const outcome = succeeded([perPageDigestRun(digests)]);
         return later('digests', () => step({ type: 'digests', firstPage, outcome }));
       }
       case 'finished':

@@ -39,7 +39,7 @@ function contentsOf({ documents }: OwnershipMachine): readonly unknown[] {
 test('until every initial voter is upgraded, the log treats a document write as an unknown command', () => {
   const machine = bootstrapped('raft', ['a', 'b']);
   machine.apply({ type: 'begin', host: 'c', bootCount: 1, nonce: 'c0ffee' });
-  assert.deepEqual(machine.hostsNotUpgraded(), ['c', 'd']);
+  assert.deepEqual(machine.hostsPossiblyOnFirstRelease(), ['c', 'd']);
   const before = machine.encode();
   for (const command of [put('a', 0, 'x'), { type: 'barrier', host: 'a' } as const]) {
     assert.deepEqual(machine.execute(encodeCommand(command)), machine.execute(Uint8Array.of(200)));

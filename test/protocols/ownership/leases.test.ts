@@ -27,7 +27,7 @@ let sequence = 0;
 
 function command(machine: OwnershipMachine, host: string, change: LeaseChange): LeaseCommand {
   sequence += 1;
-  const bootCount = machine.bootOf(host)?.bootCount ?? 0;
+  const bootCount = machine.lastBootOf(host)?.bootCount ?? 0;
   return { type: 'leases', host, bootCount, sequence, changes: [change] };
 }
 
@@ -62,7 +62,7 @@ function write(machine: OwnershipMachine, lease: LeaseId, ifRevision?: number): 
 }
 
 function begin(machine: OwnershipMachine, host: string, hasLeases = true): boolean {
-  const bootCount = (machine.bootOf(host)?.bootCount ?? 0) + 1;
+  const bootCount = (machine.lastBootOf(host)?.bootCount ?? 0) + 1;
   const nonce = buildStartNonce(host, `${bootCount}`).replace('.v5', hasLeases ? '.v5' : '');
   return machine.apply({ type: 'begin', host, bootCount, nonce }).ok;
 }

@@ -183,7 +183,10 @@ describe('a data directory in the ownership log', () => {
   });
 
   it('records each boot with the next boot count', () => {
-    assert.deepEqual(after(begin(1, 'x'), begin(2, 'y')).bootOf('a'), { bootCount: 2, nonce: 'y' });
+    assert.deepEqual(after(begin(1, 'x'), begin(2, 'y')).lastBootOf('a'), {
+      bootCount: 2,
+      nonce: 'y',
+    });
   });
 
   it('is refused as a clone if another directory already recorded that boot count or a later one', () => {

@@ -19,7 +19,10 @@ function mixed(): OwnershipMachine {
     nonce: buildStartNonce('b', '1').slice(0, -3),
   });
   machine.apply(UPGRADE);
-  assert.deepEqual([machine.isUpgraded, machine.upgrade.hostsBlockingUpgrade()], [true, ['b']]);
+  assert.deepEqual(
+    [machine.hasReachedFormat3, machine.upgrade.hostsBlockingUpgrade()],
+    [true, ['b']],
+  );
   return machine;
 }
 

@@ -25,7 +25,7 @@ function assertIgnored(machine: OwnershipMachine, execute = machine.execute.bind
   const before = machine.encode();
   assert.deepEqual(execute(encodeCommand(UPGRADE)), execute(NO_COMMAND));
   assert.deepEqual(machine.encode(), before);
-  assert.equal(machine.isUpgraded, false);
+  assert.equal(machine.hasReachedFormat3, false);
 }
 
 test('the upgrade waits for a voter that never started, and for one of an older release', () => {
@@ -48,7 +48,7 @@ test('the upgrade waits for a host that joined but never started, and for one th
 });
 
 test('older releases read a boot nonce of this format as support for documents', () => {
-  assert.deepEqual(begun(INITIAL_VOTERS).hostsNotUpgraded(), []);
+  assert.deepEqual(begun(INITIAL_VOTERS).hostsPossiblyOnFirstRelease(), []);
 });
 
 test('an upgrade on behalf of another host, or after the end of an era, is treated as an unknown command', () => {
@@ -72,7 +72,7 @@ test('the first cluster identity is kept, also across a snapshot, and a malforme
   assert.equal(copy.upgrade.identity, IDENTITY);
   assert.deepEqual(copy.encode(), machine.encode());
   copy.restore(before);
-  assert.equal(copy.isUpgraded, false);
+  assert.equal(copy.hasReachedFormat3, false);
 });
 
 test('after the upgrade a host cannot start with an older release or another data directory', () => {

@@ -15,10 +15,10 @@ const RESUMED = event('RESUME');
 const LINK_LOST: ArrivalInput = {
   type: 'streamEnded',
   event: { type: 'failed', error: new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the link is lost') },
-  isRepeatable: true,
+  canFeedReplacement: true,
 };
-const DIED: ArrivalInput = { type: 'exited', isRepeatable: true };
-const RELAUNCHED: ArrivalInput = { type: 'relaunched', outcome: OK, isRepeatable: true };
+const DIED: ArrivalInput = { type: 'exited', canFeedReplacement: true };
+const RELAUNCHED: ArrivalInput = { type: 'relaunched', outcome: OK, canFeedReplacement: true };
 const RECONNECTED: ArrivalInput = { type: 'reconnected', outcome: OK };
 
 function event(name: string, data = {}): ArrivalInput {
@@ -132,7 +132,7 @@ test('a dead destination QEMU is replaced up to 16 times if its RAM is kept, and
 });
 
 test('if the destination QEMU dies and loses its pages, the source restarts the copy, unless all was sent', () => {
-  const emptied: ArrivalInput = { type: 'exited', isRepeatable: true, hasStreamBegun: true };
+  const emptied: ArrivalInput = { type: 'exited', canFeedReplacement: true, hasStreamBegun: true };
   const load: ArrivalInput[] = [{ type: 'load' }, { type: 'revoked', outcome: OK }];
   const give = arrival('stream');
   assert.deepEqual(give(emptied, emptied), ['sendReturn']);
@@ -141,8 +141,8 @@ test('if the destination QEMU dies and loses its pages, the source restarts the 
 });
 
 test('the migration fails immediately if the device state was sent to a QEMU that died', () => {
-  assert.deepEqual(arrival('direct')({ ...DIED, isRepeatable: false }), ['reportFailure']);
-  const arrivedMeanwhile = { ...RELAUNCHED, isRepeatable: false };
+  assert.deepEqual(arrival('direct')({ ...DIED, canFeedReplacement: false }), ['reportFailure']);
+  const arrivedMeanwhile = { ...RELAUNCHED, canFeedReplacement: false };
   assert.deepEqual(arrival('direct', DIED)(arrivedMeanwhile), ['reportFailure']);
   const give = arrival('direct', DIED, { type: 'load' }, { type: 'revoked', outcome: OK });
   assert.deepEqual(give(RELAUNCHED), ['answerLoad failed']);

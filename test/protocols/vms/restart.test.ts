@@ -185,7 +185,7 @@ test('a failed restart backs off, and tries other hosts only if the VM can fail 
     const made: string[] = [];
     for (let nowUs = 0; nowUs <= 90 * SECOND; nowUs += SECOND) {
       for (let [next] = loop.step({ type: 'poll', nowUs }); next && next.type !== 'waits'; ) {
-        const failedOn = next.type === 'restartElsewhere' ? next.failedOn : [];
+        const failedOn = next.type === 'restartElsewhere' ? next.failedHosts : [];
         const host = ['a', 'c'].find((each) => !failedOn.includes(each)) ?? null;
         if (host !== null) made.push(`${host}${nowUs / SECOND}`);
         [next] = loop.step({ type: 'tried', vm: 'x', host, error, nowUs });
@@ -244,7 +244,7 @@ test('the log accepts desired states only once every host supports data format 4
   const takes = () => log.supportsCommand({ type: 'waits', vm: 'x', host: 'a', obstacle: '' });
   assert.ok(begin('a', 1, latest) && begin('b', 1, older) && log.apply(UPGRADE).ok);
   assert.deepEqual(
-    [log.isUpgraded, takes(), log.upgrade.hostsBlockingUpgrade()],
+    [log.hasReachedFormat3, takes(), log.upgrade.hostsBlockingUpgrade()],
     [true, false, ['b']],
   );
   assert.ok(begin('b', 2, latest) && !takes());

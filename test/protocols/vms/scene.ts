@@ -1,7 +1,7 @@
 /** What host a knows, for tests of the cores: b owns the defined VMs v and w. */
 
 import assert from 'node:assert/strict';
-import { writtenDisksOfSpec } from '../../../src/actors/definitions/defined-disks.ts';
+import { writableDisksOfSpec } from '../../../src/actors/definitions/defined-disks.ts';
 import type { GroupView } from '../../../src/ports/group/ownership.ts';
 import type { RunEnd } from '../../../src/ports/ownership/wanted.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
@@ -29,7 +29,7 @@ export class Scene {
   isOutvoted = false;
   drained: string[] = [];
   isShuttingDown = false;
-  readonly records: Map<string, ReturnType<HostKnowledge['recordOf']>> = new Map();
+  readonly records: Map<string, ReturnType<HostKnowledge['hostRecordOf']>> = new Map();
   hasAutostart = false;
   canFailOver = false;
   readonly pendingEnds: Map<string, RunEnd> = new Map();
@@ -46,7 +46,7 @@ export class Scene {
     domains: {
       hasLibvirt: () => true,
       get: (vm) => this.domains.get(vm) ?? null,
-      vmOf: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
+      vmOfUuid: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
       adopterOf: () => this.adopter,
       isStarting: (vm) => this.starting.includes(vm),
     },
@@ -63,7 +63,7 @@ export class Scene {
     deadHosts: () => this.dead,
     isLinked: (host) => !this.dead.includes(host),
     isShuttingDown: () => this.isShuttingDown,
-    recordOf: (host) => this.records.get(host) ?? null,
+    hostRecordOf: (host) => this.records.get(host) ?? null,
     isDrained: (host) => this.drained.includes(host),
     hasAutostart: () => this.hasAutostart,
     canFailOver: () => this.canFailOver,
@@ -74,7 +74,7 @@ export class Scene {
     hasProcess: (vm) => this.processes.includes(vm),
     isDefined: () => true,
     specOf: (vm) => this.domains.get(vm)?.spec ?? null,
-    disksOf: writtenDisksOfSpec,
+    disksOf: writableDisksOfSpec,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
     bootVersion: () => '',
     bootSpec: (_, host) =>
@@ -88,7 +88,7 @@ export class Scene {
   }
 
   restartAgent(host: string): void {
-    const bootCount = (this.log.bootOf(host)?.bootCount ?? 0) + 1;
+    const bootCount = (this.log.lastBootOf(host)?.bootCount ?? 0) + 1;
     assert.ok(this.log.apply({ type: 'begin', host, bootCount, nonce: '' }).ok);
   }
 }

@@ -53,7 +53,7 @@ const BUGS: Record<string, Bug> = {
   },
   'a-doubtful-file-does-not-boot': misreads('prepare', () => ({ copiesDisks: false })),
   'a-new-run-inherits-no-drives': ({ log }) => {
-    log.histories.awaitReport = () => {};
+    log.histories.markImagesUnreported = () => {};
   },
   'pbft-commits-need-the-source': misreads('fence', ({ run }) => ({ host: run.host })),
   'pbft-claims-need-voters': ({ log }) => {

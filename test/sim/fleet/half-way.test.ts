@@ -71,6 +71,7 @@ test('a non-voter that cannot reach any voter keeps its VM, and receives no new 
 test('a host that learns a new address for a peer replaces the link', () => {
   const group = led(['a', 'x'], ['a'], ['x'], { streams: 1 });
   assert.equal(refusal(group.join('x', 'a')), 'done');
-  for (const port of [9, 7000]) group.node('a').peers.learnedPeers('x', { host: 'x', port });
+  for (const port of [9, 7000])
+    group.node('a').peers.learnPeerAndOpenLink('x', { host: 'x', port });
   group.adopts('x', 'vm1');
 });

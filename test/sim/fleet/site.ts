@@ -66,7 +66,7 @@ export class Site extends Group {
 
   giveUp(name: string, isConfirmedOff: boolean): string {
     return refusal(
-      this.answer((done) => this.node(name).adoption.giveUp(VM, isConfirmedOff, done)),
+      this.answer((done) => this.node(name).adoption.giveUpOwnership(VM, isConfirmedOff, done)),
     );
   }
 

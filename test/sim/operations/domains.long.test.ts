@@ -196,7 +196,7 @@ describe('a libvirt domain in the operations scenario', () => {
     };
     proves(story, /^shutdowns: .* still runs/, [
       HostDomains.prototype,
-      'runningHere',
+      'unlistedRunningDomains',
       () => () => [],
     ]);
   });

@@ -35,7 +35,9 @@ it('hosts shut down cleanly under faults', () => {
 });
 
 it('the checkers catch fencing that ignores an announced shutdown', () => {
-  const found = firstViolation(({ vms }) => Object.assign(vms.knowledge, { recordOf: () => null }));
+  const found = firstViolation(({ vms }) =>
+    Object.assign(vms.knowledge, { hostRecordOf: () => null }),
+  );
   assert.match(found, /fenced during its announced reboot/);
 });
 

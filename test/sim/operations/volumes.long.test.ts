@@ -25,7 +25,13 @@ const LEFT_BEHIND = /has not marked \/shared\/db.raw stale/;
 
 const PLANTED = [
   ['a migration onto a clone', 'sharedDisk', 'describe', askNobody, LEFT_BEHIND],
-  ['a migration onto a clone without an identity', 'sharedDisk', 'checkFrozen', pass, LEFT_BEHIND],
+  [
+    'a migration onto a clone without an identity',
+    'sharedDisk',
+    'checkVolumesAtSwitchover',
+    pass,
+    LEFT_BEHIND,
+  ],
   ['a start on a clone', 'sharedDisk', 'checkBoot', pass, /lost a write/],
   ['a copy onto its own source', 'localDisk', 'describe', misname, /is copied onto/],
 ] as const;

@@ -4,7 +4,7 @@ import type { Role } from '../../../protocols/messaging/types.ts';
 import { guestName, nodeId } from '../../../util/input/name.ts';
 import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
-import { collectionName } from '../documents/arguments.ts';
+import { collectionNameValidator } from '../documents/arguments.ts';
 import { activeTermCheckByLog } from '../elections/term.ts';
 
 export type RoleResolution =
@@ -33,7 +33,7 @@ const ROLE_RESOLVERS: Readonly<Record<string, RoleResolver>> = {
     },
   },
   holderOf: {
-    name: collectionName,
+    name: collectionNameValidator,
     noun: 'holder',
     resolve: (name, log) => {
       const host = log.leases.holderOf(name);

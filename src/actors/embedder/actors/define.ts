@@ -13,7 +13,7 @@ import {
 export type AnyActorType = ActorType<unknown, unknown>;
 export type AnyActor = ActorDefinition<unknown, unknown, unknown>;
 
-const actorName: Validator<string> = {
+const actorNameValidator: Validator<string> = {
   allowed: `1 to ${ACTOR_NAME_LENGTH_MAX} characters without control characters, such as "rebalancer"`,
   read: (value) => {
     const isText = typeof value === 'string' && /^[^\p{Cc}\p{Cs}]+$/u.test(value);
@@ -21,7 +21,7 @@ const actorName: Validator<string> = {
   },
 };
 
-const messageType: Validator<unknown> = {
+const messageTypeValidator: Validator<unknown> = {
   allowed: 'a protobuf message type with encode and decode, such as root.lookupType("Ping")',
   read: (value) => {
     const { encode, decode } = Object(value);
@@ -41,9 +41,10 @@ export function defineActor<State, Message, Reply = void>(
 
 export function checkActorType(type: AnyActorType): void {
   validateInput(record, 'an actor', type);
-  const name = validateInput(actorName, 'the name of an actor', type.name);
-  validateInput(messageType, `message of actor "${name}"`, type.message);
-  if (type.reply !== undefined) validateInput(messageType, `reply of actor "${name}"`, type.reply);
+  const name = validateInput(actorNameValidator, 'the name of an actor', type.name);
+  validateInput(messageTypeValidator, `message of actor "${name}"`, type.message);
+  if (type.reply !== undefined)
+    validateInput(messageTypeValidator, `reply of actor "${name}"`, type.reply);
 }
 
 /** Checks the `actors` option of a node. */

@@ -46,7 +46,7 @@ export class Exchange implements ActorRef<PeerEvent> {
   readonly supervisors: ReadonlyMap<string, Supervisor>;
   readonly roleMail: RoleMail;
   readonly #dependencies: ProtocolDependencies;
-  readonly #tellFaults: RefusedTellReporter;
+  readonly #refusedTellReporter: RefusedTellReporter;
   readonly #localRoute: Route;
   readonly #peers = new Map<string, Peer>();
 
@@ -70,37 +70,38 @@ export class Exchange implements ActorRef<PeerEvent> {
       ]),
     );
     this.#dependencies = dependencies;
-    this.#tellFaults = new RefusedTellReporter(scheduler, report);
+    this.#refusedTellReporter = new RefusedTellReporter(scheduler, report);
     this.#localRoute = {
-      asks: this.#asksTo(dependencies.self),
-      send: (subject, payload) => this.#deliver(subject, this.fromSelf(subject, payload)),
+      asks: this.#createOpenAsks(dependencies.self),
+      send: (subject, payload) =>
+        this.#deliver(subject, this.createLocalDelivery(subject, payload)),
     };
     this.roleMail = new RoleMail({
       scheduler,
-      barriers: new LogBarriers(dependencies, () => this.roleMail.retry()),
+      barriers: new LogBarriers(dependencies, () => this.roleMail.retryWaitingMessages()),
       resolve: (role) => resolveRole(role, dependencies),
-      awaitsLink: (to) => this.#awaitsLink(to),
+      awaitsLink: (to) => this.#requestLinkIfDown(to),
       send: (to, { actor, payload, role, isTell }, onAnswer) =>
         this.ask(to, { actor, role: { ...role, isTell } }, payload, onAnswer),
     });
-    dependencies.applied.entryListeners.push(() => this.roleMail.retry());
+    dependencies.applied.entryListeners.push(() => this.roleMail.retryWaitingMessages());
   }
 
   tell(event: PeerEvent): TellResult {
     this.#peer(event.peer).receive(event);
-    if (event.type === 'linkUp') this.roleMail.retry();
+    if (event.type === 'linkUp') this.roleMail.retryWaitingMessages();
     return 'accepted';
   }
 
   send(host: string | Role, actor: string, payload: Uint8Array): void {
     if (typeof host !== 'string') {
       const onAnswer = (answer: Answer, to: string): void => {
-        if (!(answer instanceof Uint8Array)) this.#tellFaults.report(actor, to, answer);
+        if (!(answer instanceof Uint8Array)) this.#refusedTellReporter.report(actor, to, answer);
       };
       return this.roleMail.send({ role: host, actor, payload, isTell: true, onAnswer });
     }
     const route = this.#routeTo(host);
-    if (route === null) this.#tellFaults.report(actor, host, UNKNOWN_PEER_REFUSAL);
+    if (route === null) this.#refusedTellReporter.report(actor, host, UNKNOWN_PEER_REFUSAL);
     else route.send({ actor, ask: TELL_ASK_ID }, payload);
   }
 
@@ -126,7 +127,7 @@ export class Exchange implements ActorRef<PeerEvent> {
     return () => route.asks.forget(ask);
   }
 
-  fromSelf(subject: MessageHeader, payload: Uint8Array): Delivery {
+  createLocalDelivery(subject: MessageHeader, payload: Uint8Array): Delivery {
     const answer = (reply: Answer): void => this.#localRoute.asks.onAnswer(subject, reply);
     return { from: this.#dependencies.self, payload, isAsk: subject.ask !== TELL_ASK_ID, answer };
   }
@@ -150,7 +151,7 @@ export class Exchange implements ActorRef<PeerEvent> {
     supervisor.deliver({ ...delivery, isAsk: !role.isTell, admit });
   }
 
-  #awaitsLink(host: string): boolean {
+  #requestLinkIfDown(host: string): boolean {
     const { self, group } = this.#dependencies;
     if (host === self || this.#peers.get(host)?.isLinked || !group.mayBeMember(host)) return false;
     group.needLink(host);
@@ -168,7 +169,7 @@ export class Exchange implements ActorRef<PeerEvent> {
     if (knownPeer !== undefined) return knownPeer;
     const peer: Peer = new Peer({
       host,
-      asks: this.#asksTo(host),
+      asks: this.#createOpenAsks(host),
       scheduler: this.scheduler,
       group: this.#dependencies.group,
       onUnused: () => void (this.#peers.get(host) === peer && this.#peers.delete(host)),
@@ -178,7 +179,7 @@ export class Exchange implements ActorRef<PeerEvent> {
     return peer;
   }
 
-  #asksTo(host: string): OpenAsks {
-    return new OpenAsks((actor, refused) => this.#tellFaults.report(actor, host, refused));
+  #createOpenAsks(host: string): OpenAsks {
+    return new OpenAsks((actor, refused) => this.#refusedTellReporter.report(actor, host, refused));
   }
 }

@@ -56,7 +56,7 @@ export class EmbedderActors {
         onException,
         succession: this.succession,
         send: (host, message) => createActorHandle(exchange, calls, definition, host).tell(message),
-        createLocalDelivery: (payload) => exchange.fromSelf(subject, payload),
+        createLocalDelivery: (payload) => exchange.createLocalDelivery(subject, payload),
       });
     }
     if (this.#definitions.length > 0) {

@@ -29,7 +29,7 @@ export interface InstanceDependencies {
   readonly succession: ActorRestartTracker;
   readonly isStopped: () => boolean;
   /** The promise that `isAwaiting` stood for has resolved. */
-  readonly onResolved: () => void;
+  readonly onNextStateResolved: () => void;
   /** Must call `end`. */
   readonly onCrash: (thrown: unknown) => void;
   readonly onAbortListenerThrew: (thrown: unknown) => void;
@@ -100,7 +100,7 @@ export class ActorInstance implements Caller {
   }
 
   /** Runs the embedder's listeners, so call it when everything else is in order. */
-  abortSignal(): void {
+  fireAbortSignal(): void {
     this.#abortController.abort();
   }
 
@@ -120,7 +120,7 @@ export class ActorInstance implements Caller {
   }
 
   #awaitNextState(next: PromiseLike<unknown>): void {
-    const { succession, onResolved } = this.#dependencies;
+    const { succession, onNextStateResolved } = this.#dependencies;
     this.#isAwaiting = true;
     succession.enterBackground(this);
     const onStateResolved = (state: unknown): void => {
@@ -128,7 +128,7 @@ export class ActorInstance implements Caller {
       this.#setState(state);
       this.#isAwaiting = false;
       succession.leaveBackground(this);
-      onResolved();
+      onNextStateResolved();
     };
     Promise.resolve(next).then(onStateResolved, (thrown) => this.#crash(thrown));
   }

@@ -8,8 +8,8 @@ const BARRIER_TIMEOUT_MS = 3_000;
 export class LogBarriers {
   readonly #dependencies: Dependencies;
   readonly #onApplied: () => void;
-  #lastProposed = 0;
-  #lastApplied = 0;
+  #lastProposedBarrier = 0;
+  #lastAppliedBarrier = 0;
   #isProposing = false;
 
   constructor(dependencies: Dependencies, onApplied: () => void) {
@@ -19,12 +19,12 @@ export class LogBarriers {
 
   /** The number of the first barrier that is certain to follow everything committed until now. */
   get next(): number {
-    return this.#lastProposed + 1;
+    return this.#lastProposedBarrier + 1;
   }
 
   /** Whether this barrier or a later one has been applied. */
   hasPassed(barrier: number): boolean {
-    return barrier <= this.#lastApplied;
+    return barrier <= this.#lastAppliedBarrier;
   }
 
   /** Does nothing while a barrier is open. One that fails is not repeated, so call it again. */
@@ -32,12 +32,12 @@ export class LogBarriers {
     const { self, ownership } = this.#dependencies;
     if (this.#isProposing) return;
     this.#isProposing = true;
-    this.#lastProposed += 1;
+    this.#lastProposedBarrier += 1;
     ownership.propose({ type: 'barrier', host: self }, BARRIER_TIMEOUT_MS, (outcome) => {
       this.#isProposing = false;
       // A barrier that the log refuses, as it does beside the first release, was applied too.
       if (!outcome.ok) return;
-      this.#lastApplied = this.#lastProposed;
+      this.#lastAppliedBarrier = this.#lastProposedBarrier;
       this.#onApplied();
     });
   }

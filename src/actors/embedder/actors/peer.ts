@@ -53,7 +53,7 @@ export class Peer {
 
   send(subject: MessageHeader, payload: Uint8Array): void {
     this.#step({ type: 'send', subject, payload });
-    if (!this.#isTicking) this.#keepLink();
+    if (!this.#isTicking) this.#requestLinkUntilIdle();
   }
 
   receive(event: PeerEvent): void {
@@ -67,14 +67,14 @@ export class Peer {
       this.#step({ type: 'linkDown' });
     }
     if (event.type === 'linkUp') {
-      this.#step({ type: 'linkUp', hasActors: event.features.includes(EMBEDDER_FEATURE) });
+      this.#step({ type: 'linkUp', peerSupportsActors: event.features.includes(EMBEDDER_FEATURE) });
     } else if (this.#isIdle) {
       this.#dependencies.onUnused();
     }
   }
 
   /** Asks for the link now, and again at each tick while a message or an ask is waiting. */
-  #keepLink(): void {
+  #requestLinkUntilIdle(): void {
     const { host, scheduler, group, onUnused } = this.#dependencies;
     group.needLink(host);
     this.#isTicking = true;
@@ -82,7 +82,7 @@ export class Peer {
       this.#isTicking = false;
       this.#step({ type: 'tick' });
       if (!group.mayBeMember(host)) this.#step({ type: 'noMember' });
-      if (!this.#isIdle) this.#keepLink();
+      if (!this.#isIdle) this.#requestLinkUntilIdle();
       else if (this.#link === null) onUnused();
     });
   }

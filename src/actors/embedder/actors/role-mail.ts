@@ -115,7 +115,7 @@ export class RoleMail {
   }
 
   /** Call it when the log or a link has changed. */
-  retry(): void {
+  retryWaitingMessages(): void {
     for (const queue of this.#queues.values())
       if (queue.waitReason !== null) this.#dispatch(queue, queue.pendingMessages.keys());
   }
@@ -175,7 +175,7 @@ export class RoleMail {
   }
 
   /** A tell that is in a mailbox may still be handled or refused, so its answer is still heard. */
-  #expire(tell: RoleMessage): void {
+  #expireTell(tell: RoleMessage): void {
     const open = this.#queues.get(roleKeyOf(tell.role))?.pendingMessages;
     if (open?.get(tell)) open.set(tell, () => {});
     const refused = this.withdraw(tell);
@@ -190,9 +190,9 @@ export class RoleMail {
       this.#isTicking = false;
       for (const [message, deadlineUs] of this.#tellDeadlinesUs) {
         if (deadlineUs > scheduler.nowUs()) break;
-        this.#expire(message);
+        this.#expireTell(message);
       }
-      this.retry();
+      this.retryWaitingMessages();
       this.#keepTicking();
     });
   }

@@ -44,7 +44,7 @@ export class Scheduler {
         return null;
       },
       behavior: (state, message, context) => {
-        this.#turn(message, context);
+        this.#runTurn(message, context);
         return state;
       },
       onStop: () => {
@@ -91,7 +91,7 @@ export class Scheduler {
     if (this.actor.tell({ type: 'wake' }) === 'dead') this.#isStopped = true;
   }
 
-  #turn(message: Message, context: ActorContext<Message>): void {
+  #runTurn(message: Message, context: ActorContext<Message>): void {
     this.#isAwake = true;
     if (message.type === 'timer') message.fire();
     if (!this.#isYielding) this.#runSlice(context);

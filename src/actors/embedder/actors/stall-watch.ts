@@ -25,7 +25,7 @@ export class StallWatch {
   onBlocked(): void {
     if (this.#blockedSinceUs !== null) return;
     this.#blockedSinceUs = this.#dependencies.scheduler.nowUs();
-    if (!this.#isTimerArmed) this.#arm(STALL_THRESHOLD_US);
+    if (!this.#isTimerArmed) this.#armTimer(STALL_THRESHOLD_US);
   }
 
   /** The timer stays, so that a busy actor does not pay for one with each message. */
@@ -33,7 +33,7 @@ export class StallWatch {
     this.#blockedSinceUs = null;
   }
 
-  #arm(delayUs: number): void {
+  #armTimer(delayUs: number): void {
     this.#isTimerArmed = true;
     this.#dependencies.scheduler.setTimer(`stall ${this.#dependencies.actor}`, delayUs, () =>
       this.#check(),
@@ -45,7 +45,7 @@ export class StallWatch {
     this.#isTimerArmed = false;
     if (this.#blockedSinceUs === null) return;
     const leftUs = this.#blockedSinceUs + STALL_THRESHOLD_US - scheduler.nowUs();
-    if (leftUs > 0) return this.#arm(leftUs);
+    if (leftUs > 0) return this.#armTimer(leftUs);
     const what = `actor "${actor}" on ${host} has kept its messages waiting for ${STALL_THRESHOLD_US / 1e6} s, because its promise has not settled`;
     const hint =
       'Check what it awaits. It must not await an ask to itself, or to an actor that asks it.';

@@ -76,7 +76,7 @@ export class Supervisor implements Job {
     this.#dependencies = null;
     this.#stallWatch.onUnblocked();
     this.#instance?.end();
-    this.#instance?.abortSignal();
+    this.#instance?.fireAbortSignal();
   }
 
   deliver(delivery: Delivery): void {
@@ -122,7 +122,7 @@ export class Supervisor implements Job {
   }
 
   #startInstance(dependencies: SupervisorDependencies): void {
-    this.#scheduler.setTimer(this.#timerId, BACKOFF_RESET_AFTER_US, () => {
+    this.#scheduler.setTimer(this.#restartTimerId, BACKOFF_RESET_AFTER_US, () => {
       if (this.#instance === instance) this.#nextBackoffUs = 0;
     });
     const instance: ActorInstance = new ActorInstance({
@@ -132,7 +132,7 @@ export class Supervisor implements Job {
       send: dependencies.send,
       isStopped: () => this.#scheduler.isStopped,
       succession: dependencies.succession,
-      onResolved: () => {
+      onNextStateResolved: () => {
         this.#stallWatch.onUnblocked();
         if (this.#mailbox.size > 0) this.#scheduler.schedule(this);
       },
@@ -150,7 +150,7 @@ export class Supervisor implements Job {
     const text = describeThrown(thrown);
     const crashRefusal = refusal('ERR_DWCP_HANDLER_FAILED', `the actor crashed: ${text}`);
     instance.end();
-    dependencies.succession.crashed(instance, text);
+    dependencies.succession.recordCrash(instance, text);
     instance.refuseUnanswered(crashRefusal);
     this.#instance = null;
     this.#stallWatch.onUnblocked();
@@ -169,7 +169,7 @@ export class Supervisor implements Job {
     dependencies.onException(
       new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause: thrown, hint }),
     );
-    instance.abortSignal();
+    instance.fireAbortSignal();
   }
 
   #restartLater(): void {
@@ -179,13 +179,13 @@ export class Supervisor implements Job {
       Math.max(RESTART_BACKOFF_MIN_US, 2 * backoffUs),
     );
     this.#isAwaitingRestart = true;
-    this.#scheduler.setTimer(this.#timerId, backoffUs, () => {
+    this.#scheduler.setTimer(this.#restartTimerId, backoffUs, () => {
       this.#isAwaitingRestart = false;
       this.#scheduler.schedule(this);
     });
   }
 
-  get #timerId(): string {
+  get #restartTimerId(): string {
     return `restart ${this.#definition.name}`;
   }
 }

@@ -51,10 +51,11 @@ export class ActorTimers {
     };
     this.cancel(id);
     const bytes = this.#payloadBytes + timer.payload.length;
-    if (this.#timers.size >= QUEUE_LENGTH_MAX || bytes > QUEUE_BYTES_MAX) throw this.#tooMany();
+    if (this.#timers.size >= QUEUE_LENGTH_MAX || bytes > QUEUE_BYTES_MAX)
+      throw this.#tooManyTimersError();
     this.#timers.set(id, timer);
     this.#payloadBytes = bytes;
-    this.#scheduler.setTimer(this.#keyOf(id), delayUs, () => this.#onDue(timer));
+    this.#scheduler.setTimer(this.#schedulerTimerIdOf(id), delayUs, () => this.#onDue(timer));
   }
 
   cancel(id: string): void {
@@ -63,7 +64,7 @@ export class ActorTimers {
     this.#timers.delete(id);
     this.#payloadBytes -= timer.payload?.length ?? 0;
     timer.payload = null;
-    this.#scheduler.cancelTimer(this.#keyOf(id));
+    this.#scheduler.cancelTimer(this.#schedulerTimerIdOf(id));
   }
 
   cancelAll(): void {
@@ -76,11 +77,11 @@ export class ActorTimers {
     return payload;
   }
 
-  #keyOf(id: string): string {
+  #schedulerTimerIdOf(id: string): string {
     return `timer\n${this.#actorType.name}\n${id}`;
   }
 
-  #tooMany(): DwcpError {
+  #tooManyTimersError(): DwcpError {
     const what = `actor "${this.#actorType.name}" has too many timers (${QUEUE_BOUNDS_TEXT})`;
     return new DwcpError('ERR_DWCP_LIMIT', what, {
       hint: 'Reuse the ids of timers, or cancel those that are no longer needed.',

@@ -9,12 +9,12 @@ import { acceptCallOptions } from '../call-options.ts';
 const DEFAULT_TIMEOUT_MS = 10_000;
 const NAME_BYTES_MAX = 255;
 
-export const collectionName: Validator<string> = {
+export const collectionNameValidator: Validator<string> = {
   allowed: '1 to 63 letters, digits, ".", "-" and "_", starting with a letter or digit',
   read: nodeId.read,
 };
 
-export const documentName: Validator<string> = {
+export const documentNameValidator: Validator<string> = {
   allowed: `a string of 1 to ${NAME_BYTES_MAX} bytes in UTF-8, without lone surrogates`,
   read: (value) => {
     const isText = typeof value === 'string' && value !== '' && !/\p{Cs}/u.test(value);
@@ -22,7 +22,7 @@ export const documentName: Validator<string> = {
   },
 };
 
-const parser: Validator<unknown> = {
+const parseFunctionValidator: Validator<unknown> = {
   allowed: 'a function that returns the value or throws',
   read: (value) => (typeof value === 'function' ? value : null),
 };
@@ -36,24 +36,28 @@ const lease: Validator<Lease> = {
   allowed: 'the lease that node.elect passed to its callback, or a copy of it',
   read: (value) => {
     const { name, token, cluster } = record.read(value) ?? {};
-    const isNamed = typeof name === 'string' && collectionName.read(name) !== null;
+    const isNamed = typeof name === 'string' && collectionNameValidator.read(name) !== null;
     const hasCluster = typeof cluster === 'string' && isClusterId(cluster);
     return isNamed && hasCluster && revision.read(token) !== null ? (value as Lease) : null;
   },
 };
 
-const writeOptionName: Validator<unknown> = {
+const writeOptionNameValidator: Validator<unknown> = {
   allowed: 'ifRevision, ifHeld, signal or timeoutMs',
   read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
 };
 
 export function acceptCollection(name: unknown, options: unknown): void {
-  validateInput(collectionName, 'the name of a collection', name);
-  validateInput(parser, `"parse" of the collection "${name}"`, record.read(options)?.['parse']);
+  validateInput(collectionNameValidator, 'the name of a collection', name);
+  validateInput(
+    parseFunctionValidator,
+    `"parse" of the collection "${name}"`,
+    record.read(options)?.['parse'],
+  );
 }
 
 export function acceptDocumentName(name: unknown): string {
-  return validateInput(documentName, 'the name of a document', name);
+  return validateInput(documentNameValidator, 'the name of a document', name);
 }
 
 export function acceptReadOptions(options: unknown): CallOptions {
@@ -66,7 +70,7 @@ export function acceptWriteOptions(
   // A misspelt `ifRevision` would silently make the write unconditional.
   const { ifRevision, ifHeld, ...others } = validateInput(record, 'the options', options);
   for (const key of Object.keys(others))
-    validateInput(writeOptionName, 'an option of a write', key);
+    validateInput(writeOptionNameValidator, 'an option of a write', key);
   return {
     ...acceptReadOptions(others),
     ifRevision: ifRevision === undefined ? null : validateInput(revision, 'ifRevision', ifRevision),

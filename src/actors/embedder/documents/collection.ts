@@ -63,13 +63,21 @@ export class Collection<T> implements Documents<T> {
 
   async get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null> {
     const key = this.#keyPrefix + acceptDocumentName(name);
-    await this.#call(`read ${this.#describe(name)}`, null, acceptReadOptions(options));
+    await this.#submitCall(
+      `read ${this.#describeDocument(name)}`,
+      null,
+      acceptReadOptions(options),
+    );
     const found = this.#dependencies.applied.machine.collections.byKey.get(key);
     return found === undefined ? null : this.#decode(key, found);
   }
 
   async list(options?: CallOptions): Promise<readonly StoredDocument<T>[]> {
-    await this.#call(`list the documents of "${this.#name}"`, null, acceptReadOptions(options));
+    await this.#submitCall(
+      `list the documents of "${this.#name}"`,
+      null,
+      acceptReadOptions(options),
+    );
     return [...this.#dependencies.applied.machine.collections.byKey]
       .filter(([key]) => key.startsWith(this.#keyPrefix))
       .sort(([a], [b]) => (a < b ? -1 : 1))
@@ -77,12 +85,17 @@ export class Collection<T> implements Documents<T> {
   }
 
   async put(name: string, value: T, options?: WriteOptions): Promise<number> {
-    const what = `write ${this.#describe(acceptDocumentName(name))}`;
+    const what = `write ${this.#describeDocument(acceptDocumentName(name))}`;
     return this.#write(what, name, encodeValue(what, value, this.#parse), options);
   }
 
   async delete(name: string, options?: WriteOptions): Promise<void> {
-    await this.#write(`delete ${this.#describe(acceptDocumentName(name))}`, name, null, options);
+    await this.#write(
+      `delete ${this.#describeDocument(acceptDocumentName(name))}`,
+      name,
+      null,
+      options,
+    );
   }
 
   async #write(
@@ -94,14 +107,14 @@ export class Collection<T> implements Documents<T> {
     const { ifRevision, ifHeld, ...options } = acceptWriteOptions(rawOptions);
     const guard = ifHeld && { ifHeld: leaseGuardOf(what, ifHeld) };
     const write = { key: this.#keyPrefix + name, text, ifRevision, ...guard };
-    const result = (await this.#call(what, write, options)) as WriteResult;
+    const result = (await this.#submitCall(what, write, options)) as WriteResult;
     const refusal = writeErrorOf(what, write, result);
     if (refusal !== null) throw refusal;
     return result.revision;
   }
 
   /** Resolves once this host has applied everything that was committed before the call. */
-  async #call(
+  async #submitCall(
     what: string,
     write: DocumentWrite | null,
     options: CallOptions,
@@ -132,11 +145,11 @@ export class Collection<T> implements Documents<T> {
 
   #decode(key: string, { text, revision }: DocumentVersion): StoredDocument<T> {
     const name = key.slice(this.#keyPrefix.length);
-    const what = `revision ${revision} of ${this.#describe(name)}`;
+    const what = `revision ${revision} of ${this.#describeDocument(name)}`;
     return { name, value: decodeValue(what, text, this.#parse), revision };
   }
 
-  #describe(name: string): string {
+  #describeDocument(name: string): string {
     return `the document ${JSON.stringify(name)} of "${this.#name}"`;
   }
 }

@@ -42,7 +42,7 @@ const MAILBOX_LIMIT = 1024;
 export class DocumentProposer {
   readonly actor: ActorRef<Message>;
   readonly #dependencies: ProtocolDependencies;
-  readonly #queue = new CallQueue<DocumentCall>(() => this.#hasLeases);
+  readonly #queue = new CallQueue<DocumentCall>(() => this.#clusterSupportsLeases);
   #phase: 'idle' | 'due' | 'proposing' = 'idle';
 
   constructor(host: ActorHost, dependencies: ProtocolDependencies) {
@@ -79,12 +79,12 @@ export class DocumentProposer {
     const { leader, problem } = ownership.group();
     if (leader === null) return problem ?? 'the cluster has no leader';
     if (ownership.hasCaughtUp?.() === false) return 'this host is still catching up with the log';
-    if (applied.machine.isUpgraded) return null;
+    if (applied.machine.hasReachedFormat3) return null;
     const hosts = applied.machine.upgrade.hostsBlockingUpgrade().join(', ') || 'every host';
     return `documents are not available until this release of dwcp has run on ${hosts}`;
   }
 
-  get #hasLeases(): boolean {
+  get #clusterSupportsLeases(): boolean {
     return this.#dependencies.applied.machine.upgrade.hasLeases;
   }
 
@@ -93,7 +93,7 @@ export class DocumentProposer {
       this.#phase = 'idle';
       return;
     }
-    const olderHosts = this.#olderHosts();
+    const olderHosts = this.#hostsOnOlderRelease();
     if (olderHosts.length > 0) return this.#fail(olderReleaseError(olderHosts), context);
     if (this.obstacle() !== null) return this.#retry(context);
     this.#phase = 'proposing';
@@ -105,11 +105,13 @@ export class DocumentProposer {
   }
 
   /** A host that has never started is not among them: it may be starting now, so calls wait. */
-  #olderHosts(): readonly string[] {
+  #hostsOnOlderRelease(): readonly string[] {
     const { ownership, applied } = this.#dependencies;
     const { machine } = applied;
-    if (ownership.hasCaughtUp?.() === false || machine.isUpgraded) return [];
-    return machine.upgrade.hostsBlockingUpgrade().filter((host) => machine.bootOf(host) !== null);
+    if (ownership.hasCaughtUp?.() === false || machine.hasReachedFormat3) return [];
+    return machine.upgrade
+      .hostsBlockingUpgrade()
+      .filter((host) => machine.lastBootOf(host) !== null);
   }
 
   #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: Context): void {
@@ -125,16 +127,17 @@ export class DocumentProposer {
     // While a host becomes a voter, the state machine that serves reads may lag the one that answers.
     if (results === undefined) return this.#retry(context);
     // The batch has brought this host up to date, so it was not just lagging behind the first lease.
-    if (!this.#hasLeases) this.#endHeldBack(succeeded(LEASE_LOST_RESULT), context);
+    if (!this.#clusterSupportsLeases)
+      this.#completeDeferredCalls(succeeded(LEASE_LOST_RESULT), context);
     this.#finish(context, ({ write }) => succeeded((write && results.next().value) ?? null));
   }
 
   #fail(error: DwcpError, context: Context): void {
-    this.#endHeldBack(failed(error), context);
+    this.#completeDeferredCalls(failed(error), context);
     this.#finish(context, () => failed(error));
   }
 
-  #endHeldBack(outcome: Outcome<WriteResult>, context: Context): void {
+  #completeDeferredCalls(outcome: Outcome<WriteResult>, context: Context): void {
     for (const call of this.#queue.open().deferredCalls) {
       this.#queue.withdraw(call);
       context.effect(() => call.done(outcome));

@@ -34,7 +34,7 @@ export class EachVm implements Preparations {
       onException,
       signals: new HandlerSignals(dependencies.scheduler, onException),
     };
-    this.#registrations = new Registrations(dependencies, (ended) => this.#unregistered(ended));
+    this.#registrations = new Registrations(dependencies, (ended) => this.#onUnregistered(ended));
   }
 
   start({ onException }: EmbedderDependencies): DwcpNode['eachVm'] {
@@ -46,7 +46,7 @@ export class EachVm implements Preparations {
     this.#isStopped = true;
     this.#dependencies.signals.flush();
     for (const each of this.#preparations.values())
-      each.nodeStopped(closedError('the node has stopped'));
+      each.onNodeStopped(closedError('the node has stopped'));
     this.#preparations.clear();
     this.#registrations.endAll();
   }
@@ -54,7 +54,7 @@ export class EachVm implements Preparations {
   isNeeded(): boolean {
     // A stopping node has lost its registrations, and must not take that for their consent.
     if (this.#isStopped && this.#isWatching) return true;
-    if (!this.#dependencies.gate.isOpen || this.#registrations.whatIsMissing() !== null)
+    if (!this.#dependencies.gate.isOpen || this.#registrations.missingHandlerReason() !== null)
       return true;
     return [...this.#registrations].some(({ prepare }) => prepare);
   }
@@ -65,11 +65,11 @@ export class EachVm implements Preparations {
     const { vm } = request;
     const preparation = this.#preparationOf(request);
     const attempt = { ...request, done };
-    this.#watch();
+    this.#watchVmEvents();
     preparation.join(attempt);
     return () => {
-      preparation.leave(attempt);
-      this.#review(vm);
+      preparation.removeAttempt(attempt);
+      this.#reconcileVm(vm);
     };
   }
 
@@ -91,29 +91,29 @@ export class EachVm implements Preparations {
     if (this.#isStopped) throw closedError('eachVm was called after the node had stopped');
     if (registration.signal?.aborted) return () => {};
     const end = this.#registrations.add(registration);
-    this.#watch();
+    this.#watchVmEvents();
     for (const residency of this.#residencies.values()) residency.start(registration);
     return end;
   }
 
-  #unregistered(registration: Registration): void {
+  #onUnregistered(registration: Registration): void {
     const reason = closedError(this.#isStopped ? 'the node has stopped' : 'eachVm has ended');
-    for (const preparation of this.#preparations.values()) preparation.unregistered(registration);
+    for (const preparation of this.#preparations.values()) preparation.onUnregistered(registration);
     for (const residency of this.#residencies.values()) residency.stop(registration, reason);
   }
 
-  #watch(): void {
+  #watchVmEvents(): void {
     if (this.#isWatching) return;
     const { view } = this.#facts;
     this.#isWatching = true;
     view.events$.subscribe((event) => {
       const vm = vmAffectedBy(event);
-      if (vm !== null) this.#review(vm);
+      if (vm !== null) this.#reconcileVm(vm);
     });
-    for (const vm of view.guests.keys()) this.#review(vm);
+    for (const vm of view.guests.keys()) this.#reconcileVm(vm);
   }
 
-  #review(vm: string): void {
+  #reconcileVm(vm: string): void {
     if (this.#isStopped) return;
     const { self, view, ownership } = this.#facts;
     const guest = residentGuestOf(vm, this.#facts);

@@ -34,7 +34,7 @@ export class Preparation {
   readonly #vm: string;
   readonly #sourceHost: string | null;
   readonly #dependencies: PreparationDependencies;
-  readonly #controller: AbortController;
+  readonly #abortController: AbortController;
   readonly #attempts = new Set<Attempt>();
   /** The attempts that have no answer yet. */
   readonly #waitingAttempts = new Set<Attempt>();
@@ -50,7 +50,7 @@ export class Preparation {
     this.#vm = vm;
     this.#sourceHost = from;
     this.#dependencies = dependencies;
-    this.#controller = dependencies.signals.create(vm);
+    this.#abortController = dependencies.signals.create(vm);
   }
 
   get isOver(): boolean {
@@ -64,11 +64,11 @@ export class Preparation {
   join(attempt: Attempt): void {
     this.#attempts.add(attempt);
     this.#waitingAttempts.add(attempt);
-    if (this.#waitingAttempts.size === 1) this.#reportLater();
+    if (this.#waitingAttempts.size === 1) this.#scheduleWaitReport();
     this.#advanceLater();
   }
 
-  leave(attempt: Attempt): void {
+  removeAttempt(attempt: Attempt): void {
     this.#attempts.delete(attempt);
     if (!this.#waitingAttempts.delete(attempt)) return;
     const error = arrivalCancelledError(this.#vm);
@@ -80,22 +80,22 @@ export class Preparation {
   abort(reason: DwcpError): void {
     if (this.#isOver) return;
     const waiting = this.#end();
-    this.#dependencies.signals.abortLater(this.#controller, reason);
+    this.#dependencies.signals.abortLater(this.#abortController, reason);
     this.#dependencies.scheduler.defer(() => {
       for (const { done } of waiting) done(failed(reason));
     });
   }
 
   /** Nobody would report the result of that handler, and an unknown result is no consent. */
-  unregistered(registration: Registration): void {
+  onUnregistered(registration: Registration): void {
     if (this.#pendingHandlerTimers.has(registration))
       this.#refuse('eachVm ended while prepare was running');
   }
 
   /** A VM that was accepted may be running, or may still arrive under the next node. */
-  nodeStopped(reason: DwcpError): void {
+  onNodeStopped(reason: DwcpError): void {
     this.#end();
-    if (!this.#wasAccepted) this.#controller.abort(reason);
+    if (!this.#wasAccepted) this.#abortController.abort(reason);
   }
 
   #end(): readonly Attempt[] {
@@ -103,10 +103,10 @@ export class Preparation {
     for (const timer of this.#pendingHandlerTimers.values())
       this.#dependencies.scheduler.cancelTimer(timer);
     this.#pendingHandlerTimers.clear();
-    return this.#takeWaiting();
+    return this.#takeWaitingAttempts();
   }
 
-  #takeWaiting(): readonly Attempt[] {
+  #takeWaitingAttempts(): readonly Attempt[] {
     const waiting = [...this.#waitingAttempts];
     this.#waitingAttempts.clear();
     this.#waitedAtGateUs = 0;
@@ -122,20 +122,20 @@ export class Preparation {
   /** Also calls the handlers that were registered while the others ran. */
   #advance(): void {
     if (!this.#dependencies.gate.isOpen) return this.#advanceLater();
-    const missingHandlerReason = this.#dependencies.registrations.whatIsMissing();
+    const missingHandlerReason = this.#dependencies.registrations.missingHandlerReason();
     if (missingHandlerReason !== null && this.#waitingAttempts.size > 0)
       return this.#refuse(missingHandlerReason);
     for (const registration of this.#dependencies.registrations) {
       if (this.#waitingAttempts.size === 0) return;
       if (registration.prepare && !this.#calledRegistrations.has(registration))
-        void this.#call(registration);
+        void this.#callPrepareHandler(registration);
     }
     if (this.#pendingHandlerTimers.size > 0 || this.#waitingAttempts.size === 0) return;
     this.#wasAccepted = true;
-    for (const { done } of this.#takeWaiting()) done(succeeded(undefined));
+    for (const { done } of this.#takeWaitingAttempts()) done(succeeded(undefined));
   }
 
-  async #call(registration: Registration): Promise<void> {
+  async #callPrepareHandler(registration: Registration): Promise<void> {
     const { scheduler, id } = this.#dependencies;
     const { prepare, prepareTimeoutMs } = registration;
     const timer = `prepare ${id} ${this.#calledRegistrations.size}`;
@@ -146,7 +146,11 @@ export class Preparation {
         this.#refuse(`prepare did not finish within ${prepareTimeoutMs} ms`);
     });
     try {
-      await prepare?.({ vm: this.#vm, from: this.#sourceHost, signal: this.#controller.signal });
+      await prepare?.({
+        vm: this.#vm,
+        from: this.#sourceHost,
+        signal: this.#abortController.signal,
+      });
     } catch (thrown) {
       return this.#refuse(describeThrown(thrown), thrown);
     }
@@ -159,14 +163,14 @@ export class Preparation {
     this.abort(embedderRefusalError(this.#vm, this.#dependencies.self, why, cause));
   }
 
-  #reportLater(): void {
+  #scheduleWaitReport(): void {
     const { scheduler, registrations, id } = this.#dependencies;
     scheduler.setTimer(`preparing ${id}`, WAIT_REPORT_INTERVAL_US, () => {
       if (this.#waitingAttempts.size === 0) return;
       if (this.#pendingHandlerTimers.size === 0) this.#waitedAtGateUs += WAIT_REPORT_INTERVAL_US;
       if (this.#waitedAtGateUs >= GATE_WAIT_MAX_US)
-        return this.#refuse(registrations.whatIsMissing() ?? 'it is still starting');
-      this.#reportLater();
+        return this.#refuse(registrations.missingHandlerReason() ?? 'it is still starting');
+      this.#scheduleWaitReport();
       for (const { onWait } of this.#waitingAttempts) onWait?.();
     });
   }

@@ -15,7 +15,7 @@ interface AwaitedRestart {
   readonly outage: Readonly<ActorOutage>;
   readonly hasRestarted: IsSuperseded;
   /** Ends the hold on the gate. From then on VMs are refused, for as long as the outage lasts. */
-  readonly endWait: () => void;
+  readonly releaseGate: () => void;
 }
 
 /** Twice the longest pause before an actor restarts. */
@@ -44,7 +44,7 @@ export class Registrations implements Iterable<Registration> {
   }
 
   /** Names an actor whose `prepare` is missing because it has not started again, or is null. */
-  whatIsMissing(): string | null {
+  missingHandlerReason(): string | null {
     for (const { outage } of this.#awaitedRestarts)
       if (!outage.isOver) return `actor "${outage.actor}" has crashed: ${outage.cause}`;
     return null;
@@ -54,7 +54,10 @@ export class Registrations implements Iterable<Registration> {
   add(registration: Registration): () => void {
     const { signal, prepare } = registration;
     const { succession } = this.#dependencies;
-    const [isSuperseded, outageOf] = [succession.markUnnamed(), succession.markCrash()];
+    const [isSuperseded, outageOf] = [
+      succession.trackUnnamedRegistration(),
+      succession.trackCallerOutage(),
+    ];
     const end = (): void => {
       if (!this.#activeRegistrations.delete(registration)) return;
       signal?.removeEventListener('abort', end);
@@ -69,7 +72,7 @@ export class Registrations implements Iterable<Registration> {
     for (const awaitedRestart of this.#awaitedRestarts) {
       if (!prepare || !awaitedRestart.hasRestarted()) continue;
       this.#awaitedRestarts.delete(awaitedRestart);
-      awaitedRestart.endWait();
+      awaitedRestart.releaseGate();
     }
     return end;
   }
@@ -83,11 +86,11 @@ export class Registrations implements Iterable<Registration> {
     const admitVms = gate.hold();
     this.#lastTimerId += 1;
     const timer = `registration ${this.#lastTimerId}`;
-    const endWait = (): void => {
+    const releaseGate = (): void => {
       scheduler.cancelTimer(timer);
       admitVms();
     };
-    this.#awaitedRestarts.add({ outage, hasRestarted, endWait });
-    scheduler.setTimer(timer, ACTOR_RESTART_WAIT_US, endWait);
+    this.#awaitedRestarts.add({ outage, hasRestarted, releaseGate });
+    scheduler.setTimer(timer, ACTOR_RESTART_WAIT_US, releaseGate);
   }
 }

@@ -32,7 +32,7 @@ export function residentGuestOf(
 export function isFrozen({ name, state }: GuestStatus, { view }: HostFacts): boolean {
   if (state !== 'running' && state !== 'paused') return true;
   return view
-    .openMigrations()
+    .unfinishedMigrations()
     .some(
       ({ guest, side, phase }) =>
         guest === name && side === 'source' && SWITCHOVER_PHASES.has(phase),

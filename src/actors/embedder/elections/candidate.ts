@@ -39,7 +39,7 @@ export class Candidate {
   #wakeTimer: { readonly atUs: number; readonly timer: Timer } | null = null;
   #term: { readonly controller: AbortController; readonly resumeWatch: Timer | undefined } | null =
     null;
-  #runningSignal: AbortSignal | null = null;
+  #runningCallbackSignal: AbortSignal | null = null;
   #isStarted = false;
   #isWithdrawn = false;
   #stopReason: DwcpError | null = null;
@@ -61,7 +61,7 @@ export class Candidate {
 
   /** It reads the clock, so it is right even just after a pause. */
   get isInTerm(): boolean {
-    return this.#runningSignal?.aborted === false;
+    return this.#runningCallbackSignal?.aborted === false;
   }
 
   get awaitsCallback(): boolean {
@@ -74,7 +74,7 @@ export class Candidate {
     this.#step({ type: 'check' });
   }
 
-  logChanged(): void {
+  onLogChanged(): void {
     const lease = this.#dependencies.applied.machine.leases.get(this.#options.name);
     if (lease !== this.#lease) this.#step({ type: 'check' });
   }
@@ -99,9 +99,9 @@ export class Candidate {
     this.#effects.push(
       ...this.#candidacy.step({ ...event, nowUs: clock.nowUs(), lease: this.#lease }),
     );
-    this.#setTimer(this.#candidacy.wakeUs);
+    this.#setTimer(this.#candidacy.wakeAtUs);
     for (let next = this.#effects.shift(); next; next = this.#effects.shift()) this.#perform(next);
-    if (this.#candidacy.wakeUs === null) this.#onReleased();
+    if (this.#candidacy.wakeAtUs === null) this.#onReleased();
   }
 
   #setTimer(atUs: number | null): void {
@@ -160,13 +160,13 @@ export class Candidate {
   async #run(term: Term): Promise<void> {
     const { name, callback } = this.#options;
     const { signal } = term;
-    this.#runningSignal = signal;
+    this.#runningCallbackSignal = signal;
     let hasFailed = false;
     try {
       // A listener would never hear of an abort that came before the callback.
       if (!signal.aborted) await callback(term);
     } catch (thrown) {
-      this.logChanged();
+      this.onLogChanged();
       hasFailed = !isCausedByTermEnd(thrown, signal);
       if (hasFailed)
         this.#dependencies.onException(handlerFailedError(`the holder of "${name}"`, thrown));

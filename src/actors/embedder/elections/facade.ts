@@ -9,7 +9,7 @@ import { callable, record, type Validator, validateInput } from '../../../util/i
 import type { ProtocolDependencies } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { collectionName } from '../documents/arguments.ts';
+import { collectionNameValidator } from '../documents/arguments.ts';
 import type { ActorRestartTracker, IsSuperseded } from '../succession.ts';
 import { Candidate, type CandidateDependencies } from './candidate.ts';
 import { noLeasesUnderPbftError } from './obstacles.ts';
@@ -21,7 +21,7 @@ const DEFAULT_TTL_MS = 10_000;
 const TTL_VALIDATOR = integerInRange({ min: 100, max: LEASE_LIMITS.ttlMs });
 const STOP_TIMEOUT_US = CALLBACK_CLEAN_UP_US + 500_000;
 
-const electOptionName: Validator<unknown> = {
+const electOptionNameValidator: Validator<unknown> = {
   allowed: 'ttlMs or signal',
   read: (key) => (key === 'ttlMs' || key === 'signal' ? key : null),
 };
@@ -32,7 +32,7 @@ export class Elections {
   readonly #candidates = new Map<string, readonly Candidate[]>();
   /** Each resolves the promise of a call. */
   readonly #pendingResolvers = new Set<() => void>();
-  readonly #succession: ActorRestartTracker;
+  readonly #restartTracker: ActorRestartTracker;
   readonly #supersededChecks = new WeakMap<Candidate, IsSuperseded>();
   #isLeaseCheckQueued = false;
   #isStopped = false;
@@ -42,7 +42,7 @@ export class Elections {
     { onException }: EmbedderDependencies,
     succession: ActorRestartTracker,
   ) {
-    this.#succession = succession;
+    this.#restartTracker = succession;
     const { self, applied, clock } = dependencies;
     this.#dependencies = {
       self,
@@ -51,12 +51,12 @@ export class Elections {
       onException,
       proposer: new LeaseProposer(dependencies),
     };
-    applied.entryListeners.push(() => this.#logChanged());
+    applied.entryListeners.push(() => this.#onLogChanged());
     activeTermCheckByLog.set(applied, (name) => this.#candidatesFor(name)[0]?.isInTerm === true);
   }
 
   elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void> {
-    validateInput(collectionName, 'the name of an election', name);
+    validateInput(collectionNameValidator, 'the name of an election', name);
     const { ttlMs, signal } = acceptElectOptions(options);
     validateInput(callable, `the callback of the election "${name}"`, callback);
     if (this.#isStopped || signal?.aborted) return Promise.resolve();
@@ -76,7 +76,7 @@ export class Elections {
         finish();
       };
       const candidate = new Candidate(this.#dependencies, { name, ttlMs, callback, onEnd });
-      this.#supersededChecks.set(candidate, this.#succession.markNamed());
+      this.#supersededChecks.set(candidate, this.#restartTracker.trackNamedRegistration());
       this.#pendingResolvers.add(finish);
       signal?.addEventListener('abort', withdraw, { once: true });
       this.#setCandidates(name, [...this.#candidatesFor(name), candidate]);
@@ -138,13 +138,13 @@ export class Elections {
     if (!this.#isStopped) candidates[0]?.start();
   }
 
-  #logChanged(): void {
+  #onLogChanged(): void {
     if (this.#candidates.size === 0 || this.#isLeaseCheckQueued) return;
     this.#isLeaseCheckQueued = true;
     // The embedder's code must not run inside the state machine.
     void Promise.resolve().then(() => {
       this.#isLeaseCheckQueued = false;
-      for (const [active] of this.#candidates.values()) active?.logChanged();
+      for (const [active] of this.#candidates.values()) active?.onLogChanged();
     });
   }
 }
@@ -155,7 +155,7 @@ function acceptElectOptions(options: unknown = {}): {
 } {
   const acceptedOptions = validateInput(record, 'the options of elect', options);
   for (const key of Object.keys(acceptedOptions))
-    validateInput(electOptionName, 'an option of elect', key);
+    validateInput(electOptionNameValidator, 'an option of elect', key);
   const { ttlMs = DEFAULT_TTL_MS, signal } = acceptedOptions;
   return {
     ttlMs: validateInput(TTL_VALIDATOR, 'ttlMs', ttlMs),

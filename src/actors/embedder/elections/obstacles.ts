@@ -22,7 +22,7 @@ export function leaseChangeObstacle(
     const hostsWithoutLeases = machine.upgrade.hostsWithoutLeaseSupport();
     if (hostsWithoutLeases.length > 0) {
       // The hosts of a new cluster start one after another, which is no fault.
-      const isStarting = hostsWithoutLeases.every((host) => machine.bootOf(host) === null);
+      const isStarting = hostsWithoutLeases.every((host) => machine.lastBootOf(host) === null);
       return isStarting && clock.nowUs() < wantedSinceUs + FIRST_START_GRACE_US
         ? 'passing'
         : upgradeRequiredError(hostsWithoutLeases);
@@ -30,7 +30,7 @@ export function leaseChangeObstacle(
     // A removed voter may run an older release, and must keep its links while its vote is needed.
     const isReconfiguring = applied.status?.isReconfiguring === true;
     if (isReconfiguring || !voters.every((voter) => machine.hosts.has(voter))) return 'passing';
-    if (!machine.upgrade.isLatest) return 'passing';
+    if (!machine.upgrade.hasReachedFormat4) return 'passing';
   }
   if (change.type === 'acquire' && !machine.leases.hasCapacityFor(change.name))
     return tooManyLeasesError();

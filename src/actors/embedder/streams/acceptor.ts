@@ -29,16 +29,16 @@ export class Acceptor {
   close(): void {
     if (this.#isAccepting) this.#unregister();
     this.#isAccepting = false;
-    this.#releaseSignal();
+    this.#removeAbortListenerIfDone();
   }
 
   opened(reader: StreamReader): void {
     this.#readers.add(reader);
   }
 
-  closed(reader: StreamReader): void {
+  onReaderClosed(reader: StreamReader): void {
     this.#readers.delete(reader);
-    this.#releaseSignal();
+    this.#removeAbortListenerIfDone();
   }
 
   readonly #onAbort = (): void => {
@@ -46,7 +46,7 @@ export class Acceptor {
     for (const reader of this.#readers) reader.abort(this.#signal?.reason);
   };
 
-  #releaseSignal(): void {
+  #removeAbortListenerIfDone(): void {
     if (this.#isAccepting || this.#readers.size > 0) return;
     this.#signal?.removeEventListener('abort', this.#onAbort);
   }

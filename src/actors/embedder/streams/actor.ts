@@ -39,7 +39,7 @@ export type StreamsActorMessage =
 export interface StreamsActorDependencies extends Pick<ProtocolDependencies, 'send' | 'group'> {
   readonly options: Omit<StreamsOptions, 'hasHandler'>;
   readonly acceptors: ReadonlyMap<string, Acceptor>;
-  readonly endDependencies: (end: StreamEnd, name: string) => StreamEndDependencies;
+  readonly streamEndDependencies: (end: StreamEnd, name: string) => StreamEndDependencies;
   readonly report: StreamEndDependencies['sendToCore'];
 }
 
@@ -143,7 +143,7 @@ export class StreamsActor {
           this.#writers.get(keyOf(effect.end))?.start(link.writePipe(options));
         });
       case 'expect':
-        return this.#readers.get(keyOf(effect.end))?.expect(effect.sizeBytes);
+        return this.#readers.get(keyOf(effect.end))?.setFinalSize(effect.sizeBytes);
       case 'close':
         return this.#close(effect.end, effect.error);
     }
@@ -153,8 +153,8 @@ export class StreamsActor {
     const acceptor = this.#dependencies.acceptors.get(name);
     assert(acceptor !== undefined, 'the core accepts only streams that have a handler');
     const reader: StreamReader = new StreamReader(
-      this.#dependencies.endDependencies(end, name),
-      () => acceptor.closed(reader),
+      this.#dependencies.streamEndDependencies(end, name),
+      () => acceptor.onReaderClosed(reader),
     );
     acceptor.opened(reader);
     this.#readers.set(keyOf(end), reader);

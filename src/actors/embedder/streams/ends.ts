@@ -38,11 +38,11 @@ export function containErrors(stream: EventEmitter, onThrown: (thrown: unknown) 
 
 /** Does the same for the callbacks of `write` and `end`, which Node may call in a later tick. */
 export function containCallbacks(stream: Writable, onThrown: (thrown: unknown) => void): void {
-  const contained = (argument: unknown): unknown =>
+  const guardIfCallback = (argument: unknown): unknown =>
     typeof argument === 'function'
       ? (...results: unknown[]) => runGuarded(() => argument(...results), onThrown)
       : argument;
   const { write, end } = stream;
-  stream.write = (...args: unknown[]) => Reflect.apply(write, stream, args.map(contained));
-  stream.end = (...args: unknown[]) => Reflect.apply(end, stream, args.map(contained));
+  stream.write = (...args: unknown[]) => Reflect.apply(write, stream, args.map(guardIfCallback));
+  stream.end = (...args: unknown[]) => Reflect.apply(end, stream, args.map(guardIfCallback));
 }

@@ -18,7 +18,7 @@ import { Acceptor } from './acceptor.ts';
 import { StreamsActor, type StreamsActorMessage } from './actor.ts';
 import type { StreamEndDependencies } from './ends.ts';
 import { encodeHeader } from './header.ts';
-import { streamName } from './name.ts';
+import { streamNameValidator } from './name.ts';
 import type { StreamHandler } from './reader.ts';
 import { StreamWriter } from './writer.ts';
 
@@ -38,7 +38,7 @@ export class EmbedderStreams {
     },
   ];
   readonly #settings: StreamsSettings;
-  readonly #succession: ActorRestartTracker;
+  readonly #restartTracker: ActorRestartTracker;
   readonly #acceptors = new Map<string, Acceptor>();
   #isStopped = false;
   #spawned: { readonly actor: StreamsActor; readonly dependencies: ProtocolDependencies } | null =
@@ -49,7 +49,7 @@ export class EmbedderStreams {
 
   constructor(settings: StreamsSettings, succession: ActorRestartTracker) {
     this.#settings = settings;
-    this.#succession = succession;
+    this.#restartTracker = succession;
   }
 
   start({ calls, onException }: EmbedderDependencies): Streams {
@@ -75,7 +75,7 @@ export class EmbedderStreams {
   ): Promise<Writable> {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
     const peer = validateInput(nodeId, 'the host of a stream', host);
-    validateInput(streamName, 'the name of a stream', name);
+    validateInput(streamNameValidator, 'the name of a stream', name);
     const options = acceptCallOptions(rawOptions);
     const header = rawOptions?.header === undefined ? undefined : encodeHeader(rawOptions.header);
     if (peer === this.#settings.id) {
@@ -91,7 +91,7 @@ export class EmbedderStreams {
     let openingStream: Writable | undefined;
     try {
       const stream = await calls.begin<Writable>((done) => {
-        const writer = new StreamWriter(this.#endDependencies(end, name), done);
+        const writer = new StreamWriter(this.#streamEndDependencies(end, name), done);
         openingStream = writer.stream;
         const input = { type: 'open', end, name, header, linkWaitMs } as const;
         this.#deliverToActor({ type: 'open', input, writer });
@@ -105,7 +105,7 @@ export class EmbedderStreams {
   }
 
   #accept(name: string, handler: StreamHandler, options: unknown): () => void {
-    validateInput(streamName, 'the name of a stream', name);
+    validateInput(streamNameValidator, 'the name of a stream', name);
     validateInput(callable, 'the handler of a stream', handler);
     const { signal } = acceptCallOptions(options);
     if (signal?.aborted) return () => {};
@@ -123,7 +123,7 @@ export class EmbedderStreams {
     const acceptor = new Acceptor({
       handler,
       signal,
-      isSuperseded: this.#succession.markNamed(),
+      isSuperseded: this.#restartTracker.trackNamedRegistration(),
       unregister: () => this.#acceptors.delete(name),
     });
     this.#acceptors.set(name, acceptor);
@@ -134,9 +134,9 @@ export class EmbedderStreams {
     const { id: self, resumeGraceMs = NODE_DEFAULTS.resumeGraceMs } = this.#settings;
     const actor = new StreamsActor({
       ...dependencies,
-      options: { self, graceMs: resumeGraceMs, isMember: dependencies.group.mayBeMember },
+      options: { self, linkLossGraceMs: resumeGraceMs, isMember: dependencies.group.mayBeMember },
       acceptors: this.#acceptors,
-      endDependencies: (end, name) => this.#endDependencies(end, name),
+      streamEndDependencies: (end, name) => this.#streamEndDependencies(end, name),
       report: this.#sendToCore,
     });
     this.#spawned = { actor, dependencies };
@@ -167,7 +167,7 @@ export class EmbedderStreams {
   readonly #sendToCore = (input: StreamsInput): void =>
     this.#deliverToActor({ type: 'input', input });
 
-  #endDependencies(end: StreamEnd, name: string): StreamEndDependencies {
+  #streamEndDependencies(end: StreamEnd, name: string): StreamEndDependencies {
     const { id: self } = this.#settings;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
     return {

@@ -39,7 +39,7 @@ export class StreamReader {
       destroy: (error, callback) => {
         callback(error);
         // Queued behind the 'error' event, whose listeners may still throw.
-        process.nextTick(() => this.#settle());
+        process.nextTick(() => this.#reportOutcomeIfDone());
       },
     });
     containErrors(this.#stream, (thrown) => this.#onHandlerThrew(thrown));
@@ -54,7 +54,7 @@ export class StreamReader {
       .then(
         () => {
           this.#hasHandlerReturned = true;
-          this.#settle();
+          this.#reportOutcomeIfDone();
         },
         (thrown) => this.#onHandlerThrew(thrown),
       );
@@ -69,7 +69,7 @@ export class StreamReader {
   }
 
   /** Only the size ends the stream. A pipe that closes early therefore never looks like an end. */
-  expect(sizeBytes: number): void {
+  setFinalSize(sizeBytes: number): void {
     queueMicrotask(() => {
       this.#finalSizeBytes = sizeBytes;
       this.#endIfComplete();
@@ -86,7 +86,7 @@ export class StreamReader {
     const isUnread =
       this.#hasHandlerReturned && listenerCount === 0 && stream.readableFlowing !== true;
     const isAbandoned = !stream.readableEnded && (stream.destroyed || isUnread);
-    if (isAbandoned && this.#wasAbandoned) this.#giveUp();
+    if (isAbandoned && this.#wasAbandoned) this.#failAsAbandoned();
     this.#wasAbandoned = isAbandoned;
   }
 
@@ -113,13 +113,13 @@ export class StreamReader {
   }
 
   /** A destroyed stream waits for its handler, whose exception says more than the destruction. */
-  #settle(): void {
+  #reportOutcomeIfDone(): void {
     if (!this.#hasHandlerReturned || !this.#stream.destroyed) return;
-    if (!this.#stream.readableEnded) return this.#giveUp();
+    if (!this.#stream.readableEnded) return this.#failAsAbandoned();
     this.#dependencies.sendToCore({ type: 'succeeded', end: this.#dependencies.end });
   }
 
-  #giveUp(): void {
+  #failAsAbandoned(): void {
     const { destroyed, errored } = this.#stream;
     const what = destroyed
       ? 'destroyed it before its end'
@@ -128,7 +128,7 @@ export class StreamReader {
   }
 
   #onHandlerThrew(cause: unknown): void {
-    if (causeChainOf(cause).some((each) => this.#isExpected(each))) return;
+    if (causeChainOf(cause).some((each) => this.#isExpectedError(each))) return;
     const failed = this.#handlerFailure(`threw: ${describeThrown(cause)}`);
     const { code, message } = streamError(this.#dependencies.label, failed);
     this.#fail(failed);
@@ -137,7 +137,7 @@ export class StreamReader {
     );
   }
 
-  #isExpected(thrown: unknown): boolean {
+  #isExpectedError(thrown: unknown): boolean {
     return (
       this.#ownAbortReasons.has(thrown) ||
       (this.#dependencies.isStopped() && isShutdownError(thrown))

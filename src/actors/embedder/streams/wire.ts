@@ -3,7 +3,7 @@ import { dwcp } from '#wire';
 import { type Failure, failure } from '../../../protocols/streams/failures.ts';
 import type { StreamMessage } from '../../../protocols/streams/types.ts';
 import { isValidHeaderJson } from './header.ts';
-import { streamName } from './name.ts';
+import { streamNameValidator } from './name.ts';
 
 /** See `StreamOpening` in `proto/streams.proto`. */
 const NAME_FOR_OLDER_RELEASES = 'dwcp: a stream with a header';
@@ -43,7 +43,7 @@ export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
 }
 
 function decodeOpening(id: number, opening: dwcp.IStreamOpening): StreamMessage | null {
-  const name = streamName.read((opening.header ?? opening).name);
+  const name = streamNameValidator.read((opening.header ?? opening).name);
   if (name === null) return null;
   if (!opening.header) return { id, type: 'opening', name };
   const header = opening.header.json ?? '';

@@ -36,7 +36,7 @@ export class StreamWriter {
         this.#pendingCallback = callback;
         const pieces = chunks.map(({ chunk }): Buffer => chunk);
         for (const { length } of pieces) this.#writtenBytes += length;
-        this.#pipe?.write(pieces, () => this.#complete(null));
+        this.#pipe?.write(pieces, () => this.#completePendingCallback(null));
       },
       final: (callback) => {
         this.#pendingCallback = callback;
@@ -49,7 +49,7 @@ export class StreamWriter {
         sendToCore({ type: 'failed', end, failure: failure('ERR_DWCP_CANCELLED', reason) });
         // Node calls no callback inside `destroy`, so neither do we.
         queueMicrotask(() => {
-          this.#complete(error ?? streamDestroyedError(dependencies));
+          this.#completePendingCallback(error ?? streamDestroyedError(dependencies));
           callback(error);
         });
       },
@@ -67,10 +67,12 @@ export class StreamWriter {
     if (this.#pipe !== null) this.#pipe.close();
     else if (error !== null) this.#onOpened(failed(error));
     // The embedder's callbacks must not run inside the actor.
-    queueMicrotask(() => (error === null ? this.#complete(null) : this.stream.destroy(error)));
+    queueMicrotask(() =>
+      error === null ? this.#completePendingCallback(null) : this.stream.destroy(error),
+    );
   }
 
-  #complete(error: Error | null): void {
+  #completePendingCallback(error: Error | null): void {
     const callback = this.#pendingCallback;
     this.#pendingCallback = null;
     callback?.(error);

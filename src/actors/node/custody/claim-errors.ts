@@ -50,7 +50,7 @@ export function staleLocalCopyError({ vm, owner }: VmOwnership): DwcpError {
   });
 }
 
-export function contradictoryChoiceError(): DwcpError {
+export function discardAndResumeError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_USAGE',
     'cannot both discard and resume the paused VM process that a migration left on this host',

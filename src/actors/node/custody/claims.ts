@@ -84,7 +84,7 @@ export class Claims {
    */
   guestExited(vm: string): void {
     const { guests, sessions } = this.#dependencies;
-    const source = sessions.sourceOf(vm);
+    const source = sessions.sourceSessionOf(vm);
     if (guests.get(vm)?.hasExited && source?.frozenCopyState?.() !== 'outdated')
       source?.ref.tell({ type: 'copyGone' });
   }
@@ -114,7 +114,7 @@ export class Claims {
       unresponsivePid: () => view.unresponsivePidByVm.get(vm),
       needsPreparation: () => view.preparations.isNeeded(),
       source: () => {
-        const session = sessions.sourceOf(vm);
+        const session = sessions.sourceSessionOf(vm);
         if (session === undefined) return null;
         return { migrationId: session.migrationId, copy: session.frozenCopyState?.() ?? null };
       },
@@ -152,9 +152,11 @@ export class Claims {
         return context.effect(() => link.link.tell({ type: 'probe', onPeerResponse }));
       }
       case 'discardCopy':
-        return void sessions.sourceOf(vm)?.ref.tell({ type: 'discardCopy' });
+        return void sessions.sourceSessionOf(vm)?.ref.tell({ type: 'discardCopy' });
       case 'tellSource':
-        return void sessions.sourceOf(vm)?.ref.tell({ type: 'claimed', operator, resumeCopy });
+        return void sessions
+          .sourceSessionOf(vm)
+          ?.ref.tell({ type: 'claimed', operator, resumeCopy });
       case 'prepare': {
         const done = context.completion<void>((outcome) =>
           message({ type: 'prepared', outcome, nowUs: context.nowUs() }),

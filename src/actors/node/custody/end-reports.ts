@@ -5,7 +5,7 @@
 
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import { isEnding, supersedesRunEnd } from '../../../protocols/ownership/wanted.ts';
+import { isRunEnding, supersedesRunEnd } from '../../../protocols/ownership/wanted.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 
@@ -35,7 +35,7 @@ export class EndReports {
         const stored: Partial<RunEnd> = Object(readJson(new TextDecoder().decode(value)));
         // Up to data format 3, only the boot id told whether an agent had seen the VM end.
         const { epoch, bootId = null, ending = bootId === null ? 'hostDown' : 'shutDown' } = stored;
-        if (typeof epoch !== 'number' || !isEnding(ending)) continue;
+        if (typeof epoch !== 'number' || !isRunEnding(ending)) continue;
         this.#unloggedEndByVm.set(key.slice(END_REPORT_KEY_PREFIX.length), {
           host: this.#host,
           epoch,

@@ -35,7 +35,7 @@ export class OffRecords {
     for (const { vm, owner, epoch } of ownership.list()) {
       if (owner === host) this.#epochByOwnedVm.set(vm, epoch);
     }
-    ownership.onChange((vm, currentOwnership) => this.#changed(vm, currentOwnership));
+    ownership.onChange((vm, currentOwnership) => this.#onOwnershipChanged(vm, currentOwnership));
   }
 
   get(vm: string): VmOffRecord | null {
@@ -58,11 +58,11 @@ export class OffRecords {
   }
 
   /** Removes the note once the VM of `epoch` is unregistered from the log. */
-  unregistered(vm: string, epoch: number): void {
+  onVmUnregistered(vm: string, epoch: number): void {
     if (this.get(vm)?.epoch === epoch) this.drop(vm);
   }
 
-  #changed(vm: string, currentOwnership: VmOwnership | null): void {
+  #onOwnershipChanged(vm: string, currentOwnership: VmOwnership | null): void {
     const { host, ownership } = this.#dependencies;
     const previousEpoch = this.#epochByOwnedVm.get(vm);
     const entry = currentOwnership?.owner === host ? currentOwnership : null;

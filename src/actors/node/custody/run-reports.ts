@@ -85,7 +85,7 @@ export class RunReports {
   }
 
   poll(run: VmRun, context: Context): void {
-    if (context.nowUs() >= this.#reporting(run).nextCheckUs) this.#check(run, context);
+    if (context.nowUs() >= this.#reportStateOf(run).nextCheckUs) this.#check(run, context);
   }
 
   /**
@@ -93,8 +93,9 @@ export class RunReports {
    * and then calls `next`.
    */
   flush(run: VmRun, next: () => void, context: Context): void {
-    if (run.guest.images === undefined || !this.#takesReports(run)) return context.effect(next);
-    const { currentCheckCallbacks, nextCheckCallbacks } = this.#reporting(run);
+    if (run.guest.images === undefined || !this.#logAcceptsReports(run))
+      return context.effect(next);
+    const { currentCheckCallbacks, nextCheckCallbacks } = this.#reportStateOf(run);
     if (nextCheckCallbacks.push(next) === 1 && !currentCheckCallbacks?.length) {
       const timer = `flush ${run.guest.reference.name}`;
       context.setTimer(timer, context.nowUs() + FLUSH_TIMEOUT_US, { type: 'flushLate', run });
@@ -104,7 +105,7 @@ export class RunReports {
 
   receive(message: RunReportMessage, context: Context): void {
     const { run } = message;
-    const reportState = this.#reporting(run);
+    const reportState = this.#reportStateOf(run);
     if (message.type === 'imagesRead' && message.outcome.ok) {
       reportState.images = message.outcome.value;
       const reported = reportState.images.filter(({ isUnreported }) => !isUnreported);
@@ -121,7 +122,7 @@ export class RunReports {
     reportState.currentCheckCallbacks = null;
     const { acknowledgedReport, images } = reportState;
     if (acknowledgedReport !== null)
-      context.effect(() => this.#volumes?.keepCurrent(run.guest, images));
+      context.effect(() => this.#volumes?.refreshRecordIfDue(run.guest, images));
     if (reportState.nextCheckCallbacks.length > 0) this.#check(run, context);
   }
 
@@ -129,14 +130,14 @@ export class RunReports {
    * Whether the replicated log accepts reports of running VMs. It does only after the log entry
    * that upgrades the cluster to keep a history of each VM.
    */
-  #takesReports({ guest }: VmRun): boolean {
+  #logAcceptsReports({ guest }: VmRun): boolean {
     return this.#ownership.history(guest.reference.name) !== null;
   }
 
   #check({ guest, epoch, pollOffsetUs = 0 }: VmRun, context: Context): void {
     const run = { guest, epoch, pollOffsetUs };
-    const reportState = this.#reporting(run);
-    if (reportState.currentCheckCallbacks !== null || !this.#takesReports(run)) return;
+    const reportState = this.#reportStateOf(run);
+    if (reportState.currentCheckCallbacks !== null || !this.#logAcceptsReports(run)) return;
     reportState.currentCheckCallbacks = reportState.nextCheckCallbacks.splice(0);
     reportState.nextCheckUs = firstAlignedTickUs(
       context.nowUs(),
@@ -158,7 +159,7 @@ export class RunReports {
     context.effect(() => this.#ownership.propose(report, null, answered));
   }
 
-  #reporting({ guest }: VmRun): ImageReportState {
+  #reportStateOf({ guest }: VmRun): ImageReportState {
     const initialState = {
       currentCheckCallbacks: null,
       nextCheckCallbacks: [],

@@ -29,7 +29,7 @@ export class MigrationAdmission {
   /** Why this host cannot migrate the VM to `to`, or null if it can. */
   refusalToSend(guestName: string, to: string): DwcpError | null {
     const managed = this.#guests.get(guestName);
-    if (managed === undefined) return this.notManaged(guestName);
+    if (managed === undefined) return this.notManagedError(guestName);
     if (managed.migrationId !== null) {
       const what = `"${guestName}" is already in migration ${managed.migrationId}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -69,7 +69,7 @@ export class MigrationAdmission {
    * The error for a command about a VM that this host does not manage. The VM may already run here:
    * an agent that restarts just after a switchover must first hear from the log that it is the owner.
    */
-  notManaged(guestName: string): DwcpError {
+  notManagedError(guestName: string): DwcpError {
     const isArriving = this.#sessions.isReceiving(guestName);
     const what = isArriving
       ? `"${guestName}" is still arriving on this host`
@@ -86,11 +86,11 @@ export class MigrationAdmission {
     if (this.isFull()) return limitReachedError(id, maxConcurrentMigrations);
     // The source has checked this too, but not against a migration that began here meanwhile.
     const isLinkFull = this.#sessions.isLinkFull(from, countTransfers(parameters, 'destination'));
-    return isLinkFull ? linkFullError(from, id) : this.refusalOfVm(parameters.guestName);
+    return isLinkFull ? linkFullError(from, id) : this.refusalToHostVm(parameters.guestName);
   }
 
   /** Like `refusalToReceive`, but without the limits on concurrent migrations. */
-  refusalOfVm(guestName: string): DwcpError | null {
+  refusalToHostVm(guestName: string): DwcpError | null {
     const { id, view } = this.#options;
     if (view.shutdownStage !== null) return hostShuttingDownError(id);
     const pid = view.unresponsivePidByVm.get(guestName);

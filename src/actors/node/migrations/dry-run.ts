@@ -120,13 +120,13 @@ export class DryRuns {
       ...(diskSpace && { diskSpace }),
       ...(notes.length > 0 && { notes }),
     };
-    const destinationReason =
+    const destinationStreamReason =
       streamReasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
-    if (destinationReason !== null && run.options.hold) {
-      const why = [destinationReason, ...notes].join('; ');
+    if (destinationStreamReason !== null && run.options.hold) {
+      const why = [destinationStreamReason, ...notes].join('; ');
       return this.#end(run, failed(cannotHoldError(run.guestName, why)), context);
     }
-    const estimate = this.#buildResult(run, run.sourceCheck, destinationReason);
+    const estimate = this.#buildResult(run, run.sourceCheck, destinationStreamReason);
     if (estimate.memory === 'direct')
       advisories.warnings.push(...slowDirtyScanWarnings(run.guest, run.sourceCheck.parameters));
     this.#end(run, succeeded({ ...estimate, ...advisories }), context);
@@ -141,7 +141,7 @@ export class DryRuns {
     const guest = this.#dependencies.guests.get(guestName)?.guest;
     const refusal = this.#refusal(command);
     if (guest === undefined || refusal !== null) {
-      const error = refusal ?? this.#dependencies.admission.notManaged(guestName);
+      const error = refusal ?? this.#dependencies.admission.notManagedError(guestName);
       return context.effect(() => done(failed(error)));
     }
     const run = { ...command, id, guest, sourceCheck: null };
@@ -186,7 +186,7 @@ export class DryRuns {
   #buildResult(
     run: DryRun,
     { parameters, dirtyBytesPerSec }: SourceCheckResult,
-    destinationReason: string | null,
+    destinationStreamReason: string | null,
   ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
     const { id: from, view, migrationBandwidth } = this.#nodeOptions;
     const { to, maxBandwidth = migrationBandwidth } = run.options;
@@ -198,7 +198,7 @@ export class DryRuns {
     const dirtyModel = steadyDirtyModel(dirtyBytesPerSec ?? 0, memoryBytes);
     const needsStream = run.guest.memory && parameters.allowPostcopy;
     const memoryReason =
-      run.guest.memory?.reason ?? (needsStream ? POSTCOPY_STREAM_REASON : destinationReason);
+      run.guest.memory?.reason ?? (needsStream ? POSTCOPY_STREAM_REASON : destinationStreamReason);
     return {
       guest,
       from,

@@ -42,9 +42,9 @@ export class HeldMigrations {
    * Cancels the held migration of a VM that is to be stopped, and has the command repeated shortly.
    * Returns false once the stop need not wait any longer.
    */
-  postponesStop(stop: ReadyStopOrRelease, context: NodeContext): boolean {
+  postponeStopIfHeld(stop: ReadyStopOrRelease, context: NodeContext): boolean {
     const { guestName } = stop.command;
-    const session = this.#sessions.sourceOf(guestName);
+    const session = this.#sessions.sourceSessionOf(guestName);
     const stage = session?.holdStage?.() ?? null;
     const { untilUs = context.nowUs() + CANCEL_TIMEOUT_US } = stop;
     if (session === undefined || stage === null) return false;
@@ -60,7 +60,7 @@ export class HeldMigrations {
 
   /** Frees the names and the memory that the held copies of a dead host's VMs take here. */
   dropCopiesFrom(host: string, done: Completion<void>, context: NodeContext): void {
-    for (const session of this.#sessions.heldFrom(host)) cancel(session);
+    for (const session of this.#sessions.heldSessionsFrom(host)) cancel(session);
     context.effect(() => done(succeeded(undefined)));
   }
 }

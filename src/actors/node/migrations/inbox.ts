@@ -61,7 +61,7 @@ export class MigrationInbox {
     if (prepareReply)
       return this.#dependencies.dryRuns.onReply(peer, migrationId, envelope, context);
     const { resumedQuery } = envelope;
-    if (resumedQuery) return this.#answerQuery(peer, migrationId, resumedQuery, context);
+    if (resumedQuery) return this.#answerResumedQuery(peer, migrationId, resumedQuery, context);
     const { fenced, digestBlock, reattach, regain } = envelope;
     if (fenced || digestBlock || reattach || regain) {
       const error = new DwcpError(
@@ -96,7 +96,7 @@ export class MigrationInbox {
     const { guestName, guestKind } = parameters.value;
     const refusal =
       this.#runningDryRunCount < DRY_RUNS_MAX
-        ? this.#dependencies.admission.refusalOfVm(guestName)
+        ? this.#dependencies.admission.refusalToHostVm(guestName)
         : tooManyDryRunsError(this.#options.id);
     if (refusal !== null) return this.#refuse(peer, id, refusal, context);
     const hypervisor = this.#options.hypervisors.get(guestKind);
@@ -132,7 +132,7 @@ export class MigrationInbox {
    * is not applied yet, if the VM is unresponsive, or if the VM has migrated again (which the
    * source learns from the log).
    */
-  #answerQuery(
+  #answerResumedQuery(
     peer: string,
     migrationId: string,
     query: dwcp.IResumedQuery,

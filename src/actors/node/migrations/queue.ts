@@ -86,7 +86,7 @@ export class MigrationQueue {
   readonly #migrations = new Map<string, QueuedMigration>();
   /** Destinations that are at their migration limit, each with the time to ask it again. */
   readonly #retryAtUsByBusyPeer = new Map<string, number>();
-  #nextPlace = 0;
+  #nextQueuePosition = 0;
 
   constructor(dependencies: MigrationQueueDependencies) {
     this.#dependencies = dependencies;
@@ -100,16 +100,20 @@ export class MigrationQueue {
       this.#dependencies.options.awaitsLink?.(options.to) &&
       admissionError?.code === 'ERR_DWCP_PEER_UNREACHABLE';
     const awaitsFirstConnection =
-      !isLinkOpening && admissionError !== null && this.#isEarly(command, admissionError, context);
+      !isLinkOpening &&
+      admissionError !== null &&
+      this.#isTransientStartupError(command, admissionError, context);
     const refusal =
-      (isLinkOpening || awaitsFirstConnection ? null : admissionError) ?? this.#asQueued(command);
+      (isLinkOpening || awaitsFirstConnection ? null : admissionError) ??
+      this.#alreadyQueuedError(command);
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     const migration = this.#add(command);
     migration.awaitsFirstConnection = awaitsFirstConnection;
     this.advance(context);
     if (migration.stage !== 'waiting') return;
     const isFull = this.#waiting().length > QUEUED_MIGRATIONS_MAX;
-    if (command.mayWait === true && !isFull) return this.#wait(migration, context);
+    if (command.mayWait === true && !isFull)
+      return this.#publishAndStoreWaiting(migration, context);
     this.#migrations.delete(migrationId);
     const { id, maxConcurrentMigrations } = this.#dependencies.options;
     const error = isFull ? queueFullError(id) : limitReachedError(id, maxConcurrentMigrations);
@@ -122,7 +126,7 @@ export class MigrationQueue {
   restore(records: readonly QueuedMigrationRecord[], context: NodeContext): void {
     const inOrder = [...records].sort((one, other) => one.place - other.place);
     for (const { place, attempt, ...request } of inOrder) {
-      this.#nextPlace = place;
+      this.#nextQueuePosition = place;
       // The migration had already begun, and the agent died before removing this record.
       if (this.#dependencies.sessions.findByMigrationId(request.migrationId) !== undefined) {
         const { storage } = this.#dependencies.options;
@@ -132,7 +136,7 @@ export class MigrationQueue {
       const migration = this.#add({ type: 'migrate', ...request, mayWait: true, done: () => {} });
       migration.attempt = attempt;
       this.#dependencies.options.view.inheritedMigrationIds.add(request.migrationId);
-      this.#show(migration, 'preflight', null, context);
+      this.#publishStatus(migration, 'preflight', null, context);
     }
   }
 
@@ -144,8 +148,8 @@ export class MigrationQueue {
       const { migrationId, guestName, options } = migration.command;
       const { isOwnershipUnsettled, begin } = this.#dependencies;
       const refusal = this.#refusal(migration);
-      if (refusal !== null && !this.#mayPass(refusal, migration, context)) {
-        this.settle(migrationId, refusal, context);
+      if (refusal !== null && !this.#shouldKeepWaiting(refusal, migration, context)) {
+        this.removeAndFail(migrationId, refusal, context);
       }
       if (refusal !== null) continue;
       migration.unreachableSinceUs = null;
@@ -155,8 +159,8 @@ export class MigrationQueue {
       if (!this.#hasCapacityFor(options.to, context) || isOwnershipUnsettled(guestName)) continue;
       if (this.#retryAtUsByBusyPeer.has(options.to)) this.#scheduleRetry(options.to, context);
       migration.stage = 'running';
-      this.#dependencies.sessions.expect(migrationId);
-      this.#forget(migration, context);
+      this.#dependencies.sessions.reserveSlot(migrationId);
+      this.#removeStoredRecord(migration, context);
       begin(migration.command, context);
     }
   }
@@ -178,14 +182,21 @@ export class MigrationQueue {
    * Puts a migration that has begun back in its place, if its link lacks these transfers. How many
    * it needs is known only once the VM has been described.
    */
-  waitsForLink(migrationId: string, transfers: TransferCounts, context: NodeContext): boolean {
+  requeueIfLinkFull(
+    migrationId: string,
+    neededTransfers: TransferCounts,
+    context: NodeContext,
+  ): boolean {
     const migration = this.#migrations.get(migrationId);
-    if (migration?.command.mayWait !== true || !this.#isLinkFull({ ...migration, transfers }))
+    if (
+      migration?.command.mayWait !== true ||
+      !this.#isLinkFull({ ...migration, transfers: neededTransfers })
+    )
       return false;
     migration.stage = 'waiting';
-    migration.transfers = transfers;
-    this.#dependencies.sessions.stopExpecting(migrationId);
-    this.#wait(migration, context);
+    migration.transfers = neededTransfers;
+    this.#dependencies.sessions.releaseReservedSlot(migrationId);
+    this.#publishAndStoreWaiting(migration, context);
     this.advance(context);
     return true;
   }
@@ -208,7 +219,7 @@ export class MigrationQueue {
     if (migration?.stage === 'refused') {
       migration.stage = 'waiting';
       this.#scheduleRetry(migration.command.options.to, context);
-      this.#wait(migration, context);
+      this.#publishAndStoreWaiting(migration, context);
     } else {
       this.#migrations.delete(migrationId);
       if (peer !== null) this.#retryAtUsByBusyPeer.delete(peer);
@@ -231,7 +242,7 @@ export class MigrationQueue {
       `the migration of "${migration.command.guestName}" was cancelled before it began`,
       { hint: 'The VM was not touched. Migrate it again if it should still move.' },
     );
-    this.settle(migrationId, error, context);
+    this.removeAndFail(migrationId, error, context);
     return true;
   }
 
@@ -265,27 +276,27 @@ export class MigrationQueue {
     const { hold, cutoverAt: _, ...options } = migration.command.options;
     if (hold !== true) return failed(notHeldError(migrationId));
     migration.command = { ...migration.command, options };
-    if (migration.stage === 'waiting') this.#wait(migration, context);
+    if (migration.stage === 'waiting') this.#publishAndStoreWaiting(migration, context);
     return succeeded(undefined);
   }
 
   /**
    * Removes a migration from the queue and fails it with `error`. It must have no session actor.
    */
-  settle(migrationId: string, error: DwcpError, context: NodeContext): void {
+  removeAndFail(migrationId: string, error: DwcpError, context: NodeContext): void {
     const migration = this.#migrations.get(migrationId);
     if (migration === undefined) return;
     this.#migrations.delete(migrationId);
-    this.#dependencies.sessions.stopExpecting(migrationId);
+    this.#dependencies.sessions.releaseReservedSlot(migrationId);
     const phase = error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
-    if (migration.isPublished) this.#show(migration, phase, error, context);
-    this.#forget(migration, context);
+    if (migration.isPublished) this.#publishStatus(migration, phase, error, context);
+    this.#removeStoredRecord(migration, context);
     context.effect(() => migration.command.done(failed(error)));
   }
 
   #add(command: MigrateCommand): QueuedMigration {
-    const place = this.#nextPlace;
-    this.#nextPlace += 1;
+    const place = this.#nextQueuePosition;
+    this.#nextQueuePosition += 1;
     const migration: QueuedMigration = {
       command,
       stage: 'waiting',
@@ -304,7 +315,7 @@ export class MigrationQueue {
   }
 
   /** Returns an error if the VM already has a migration in the queue, and null otherwise. */
-  #asQueued({ guestName, mayWait }: MigrateCommand): DwcpError | null {
+  #alreadyQueuedError({ guestName, mayWait }: MigrateCommand): DwcpError | null {
     const existingMigration = [...this.#migrations.values()].find(
       (migration) => migration.command.guestName === guestName,
     );
@@ -350,7 +361,11 @@ export class MigrationQueue {
    * Whether a queued migration should keep waiting despite this error, because the cause may be
    * temporary. It waits out any link outage that a running migration would survive.
    */
-  #mayPass({ code }: DwcpError, migration: QueuedMigration, context: NodeContext): boolean {
+  #shouldKeepWaiting(
+    { code }: DwcpError,
+    migration: QueuedMigration,
+    context: NodeContext,
+  ): boolean {
     const { view, resumeGraceMs } = this.#dependencies.options;
     // The VM is in another migration, or does not respond yet.
     if (
@@ -359,13 +374,13 @@ export class MigrationQueue {
     )
       return true;
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
-    if (migration.awaitsFirstConnection) return this.#isStarting(context);
+    if (migration.awaitsFirstConnection) return this.#isInStartupGrace(context);
     migration.unreachableSinceUs ??= context.nowUs();
     const timeoutMs = Math.max(LINK_OUTAGE_GRACE_MS_MIN, resumeGraceMs);
     return context.nowUs() - migration.unreachableSinceUs < timeoutMs * 1000;
   }
 
-  #isEarly(
+  #isTransientStartupError(
     { mayWait, options: { to } }: MigrateCommand,
     { code }: DwcpError,
     context: NodeContext,
@@ -378,16 +393,16 @@ export class MigrationQueue {
       mayWait === true &&
       isClusterConnecting &&
       !view.linkProblemByPeer.has(to) &&
-      this.#isStarting(context)
+      this.#isInStartupGrace(context)
     );
   }
 
-  #isStarting(context: NodeContext): boolean {
+  #isInStartupGrace(context: NodeContext): boolean {
     return context.nowUs() < this.#dependencies.startedAtUs + STARTUP_GRACE_US;
   }
 
-  #wait(migration: QueuedMigration, context: NodeContext): void {
-    this.#show(migration, 'preflight', null, context);
+  #publishAndStoreWaiting(migration: QueuedMigration, context: NodeContext): void {
+    this.#publishStatus(migration, 'preflight', null, context);
     this.#store(migration, context);
   }
 
@@ -406,13 +421,13 @@ export class MigrationQueue {
     });
   }
 
-  #forget({ isPublished, command }: QueuedMigration, context: NodeContext): void {
+  #removeStoredRecord({ isPublished, command }: QueuedMigration, context: NodeContext): void {
     if (!isPublished) return;
     const { storage } = this.#dependencies.options;
     context.effect(() => storage.remove(queuedMigrationKey(command.migrationId), () => {}));
   }
 
-  #show(
+  #publishStatus(
     migration: QueuedMigration,
     phase: MigrationPhase,
     error: DwcpError | null,
@@ -422,10 +437,10 @@ export class MigrationQueue {
     const { id: from, view } = this.#dependencies.options;
     const { to } = migration.command.options;
     const busyHost = this.#retryAtUsByBusyPeer.has(to) ? to : from;
-    const isBehindDisks = this.#waiting().some(
+    const isBlockedByFullLink = this.#waiting().some(
       (each) => each.command.options.to === to && this.#isLinkFull(each),
     );
-    const waitReason = isBehindDisks
+    const waitReason = isBlockedByFullLink
       ? `the link to "${to}" carries as many disks as it can`
       : `"${busyHost}" is at its limit of concurrent migrations`;
     const status = queuedStatus(migration.command, { from, phase, waitReason, error }, view);

@@ -13,7 +13,7 @@ import {
   type TransferCounts,
 } from '../../../protocols/migration/transfers.ts';
 import { heldTransferCount } from '../../../protocols/migration/unholdable.ts';
-import type { FrozenCopy } from '../../../protocols/ownership/claim.ts';
+import type { FrozenCopyStatus } from '../../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
 import { failUnreadRequests } from '../../host/unread.ts';
@@ -50,16 +50,16 @@ export interface MigrationSession {
   readonly guestName: string;
   readonly ref: ActorRef<SessionCommand>;
   /** True for a source that continues pre-copy rounds from before an agent restart. */
-  readonly isResumed: boolean;
+  readonly isResumedPrecopy: boolean;
   readonly done: Completion<MigrationReceipt> | null;
   /**
    * Returns the state of the VM's copy on this host, which is frozen at switchover. Absent for an
    * incoming migration.
    */
-  readonly frozenCopyState?: () => FrozenCopy;
+  readonly frozenCopyState?: () => FrozenCopyStatus;
   /** Absent for an incoming migration. */
   readonly holdStage?: () => HoldStage | null;
-  readonly heldTransfers?: number;
+  readonly heldTransferCount?: number;
   readonly transfers: TransferCounts;
 }
 
@@ -89,20 +89,20 @@ export class SessionTable {
 
   /** The migrations that count against the limit of concurrent migrations. */
   get size(): number {
-    const active = [...this.#sessions.values()].filter((session) => !this.#isIdle(session));
+    const active = [...this.#sessions.values()].filter((session) => !this.#isHeldAndIdle(session));
     return active.length + this.#reservedMigrationIds.size;
   }
 
   /** Whether a held migration only waits, for its cutover or for its link. */
-  #isIdle({ migrationId, peer }: MigrationSession): boolean {
+  #isHeldAndIdle({ migrationId, peer }: MigrationSession): boolean {
     const { view } = this.#options;
     return view.isHolding(migrationId) || (view.isHeld(migrationId) && !view.links.has(peer));
   }
 
   /** The transfers that held migrations keep open to `peer`. */
-  heldTransfersTo(peer: string): number {
-    const toPeer = [...this.#sessions.values()].filter((each) => each.peer === peer);
-    return toPeer.reduce((sum, each) => sum + (each.heldTransfers ?? 0), 0);
+  heldTransferCountTo(peer: string): number {
+    const sessionsWithPeer = [...this.#sessions.values()].filter((each) => each.peer === peer);
+    return sessionsWithPeer.reduce((sum, each) => sum + (each.heldTransferCount ?? 0), 0);
   }
 
   /**
@@ -110,24 +110,24 @@ export class SessionTable {
    * It never waits for holds alone, which may last for hours, or wait for it in turn.
    */
   isLinkFull(peer: string, needed: TransferCounts): boolean {
-    const onLink = [...this.#sessions.values()].filter((each) => each.peer === peer);
-    if (onLink.every((each) => this.#isIdle(each))) return false;
-    return !fitOnOneLink([needed, ...onLink.map(({ transfers }) => transfers)]);
+    const sessionsOnLink = [...this.#sessions.values()].filter((each) => each.peer === peer);
+    if (sessionsOnLink.every((each) => this.#isHeldAndIdle(each))) return false;
+    return !fitOnOneLink([needed, ...sessionsOnLink.map(({ transfers }) => transfers)]);
   }
 
   /** The incoming migrations that `peer` holds. */
-  heldFrom(peer: string): readonly MigrationSession[] {
+  heldSessionsFrom(peer: string): readonly MigrationSession[] {
     const { view } = this.#options;
     return [...this.#sessions.values()].filter(
       (each) => each.side === 'destination' && each.peer === peer && view.isHeld(each.migrationId),
     );
   }
 
-  expect(migrationId: string): void {
+  reserveSlot(migrationId: string): void {
     this.#reservedMigrationIds.add(migrationId);
   }
 
-  stopExpecting(migrationId: string): void {
+  releaseReservedSlot(migrationId: string): void {
     this.#reservedMigrationIds.delete(migrationId);
   }
 
@@ -152,14 +152,14 @@ export class SessionTable {
     );
   }
 
-  sourceOf(guestName: string): MigrationSession | undefined {
+  sourceSessionOf(guestName: string): MigrationSession | undefined {
     return [...this.#sessions.values()].find(
       (session) => session.side === 'source' && session.guestName === guestName,
     );
   }
 
   /** Passes a link event to every session with that peer. */
-  tellPeers(peer: string, event: SessionLinkEvent): void {
+  tellSessionsWithPeer(peer: string, event: SessionLinkEvent): void {
     for (const session of this.#sessions.values()) {
       if (session.peer === peer) session.ref.tell({ type: 'linkEvent', event });
     }
@@ -179,7 +179,7 @@ export class SessionTable {
 
   spawnSource(spec: SourceSpec, context: NodeContext, done: MigrationSession['done'] = null): void {
     const { migrationId, guestName } = spec.terms;
-    this.stopExpecting(migrationIdOfAttempt(migrationId));
+    this.releaseReservedSlot(migrationIdOfAttempt(migrationId));
     if (spec.isResumedPrecopy)
       this.#options.view.inheritedMigrationIds.add(migrationIdOfAttempt(migrationId));
     const managed = this.#guests.get(guestName);
@@ -211,10 +211,10 @@ export class SessionTable {
       side: 'source',
       guestName,
       ref,
-      isResumed: spec.isResumedPrecopy ?? false,
+      isResumedPrecopy: spec.isResumedPrecopy ?? false,
       frozenCopyState: () => session?.copy ?? 'unknown',
       holdStage: () => session?.holdStage ?? null,
-      heldTransfers: heldTransferCount(spec.terms),
+      heldTransferCount: heldTransferCount(spec.terms),
       transfers: countTransfers(spec.terms, 'source'),
       done,
     });
@@ -258,7 +258,7 @@ export class SessionTable {
       side: 'destination',
       guestName,
       ref,
-      isResumed: false,
+      isResumedPrecopy: false,
       transfers: countTransfers(initialParameters(begin), 'destination'),
       done: null,
     });

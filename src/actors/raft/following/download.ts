@@ -9,7 +9,7 @@ export class SnapshotDownload {
   readonly snapshot: Snapshot;
   readonly #data: Uint8Array;
   receivedBytes = 0;
-  hashed: HashedData | null = null;
+  hashedData: HashedData | null = null;
   #isHashing = false;
 
   constructor(snapshot: Snapshot) {
@@ -29,12 +29,12 @@ export class SnapshotDownload {
     return true;
   }
 
-  /** Sets `hashed`: at once for a small snapshot, and otherwise before it sends `resume`. */
+  /** Sets `hashedData`: at once for a small snapshot, and otherwise before it sends `resume`. */
   hash(digest: SnapshotDigest, context: ActorContext<ReplicaMessage>): void {
     let resume = (): unknown => null;
     this.#isHashing = true;
     hashParts(digest, [this.#data], (sum) => {
-      this.hashed = { data: this.#data, digest: sum };
+      this.hashedData = { data: this.#data, digest: sum };
       resume();
     });
     // If the mailbox is full, the follower's next tick finds the result.

@@ -71,7 +71,7 @@ export class ReplicaFeed {
    * Buffers newly committed entries for the followers. With no followers nothing is buffered,
    * because a new follower starts from a snapshot anyway.
    */
-  committed(entries: readonly Entry[]): void {
+  onEntriesCommitted(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
     if (this.#followers.size === 0) return this.restored(last.index);
@@ -84,10 +84,10 @@ export class ReplicaFeed {
     }
     const isFull =
       this.#buffer.length > BUFFERED_ENTRIES_MAX || this.#bufferedBytes > BUFFERED_BYTES_MAX;
-    if (isFull) this.#dropHalf();
+    if (isFull) this.#evictOlderHalf();
   }
 
-  #dropHalf(): void {
+  #evictOlderHalf(): void {
     const evicted = this.#buffer.splice(0, this.#buffer.length >> 1);
     for (const { bytes } of evicted) this.#bufferedBytes -= bytes;
   }
@@ -100,7 +100,7 @@ export class ReplicaFeed {
   }
 
   onFollowRequest(peer: string, request: dwcp.IRaftFollow, nowUs: number): void {
-    this.#forgetSilent(nowUs);
+    this.#forgetSilentFollowers(nowUs);
     const before = this.#followers.get(peer);
     if (before === undefined && this.#followers.size >= FOLLOWERS_MAX) return;
     const appliedIndex = request.appliedIndex ?? 0;
@@ -110,14 +110,14 @@ export class ReplicaFeed {
     const follower = { lastContactUs: nowUs, appliedIndex, sentIndex };
     this.#followers.set(peer, follower);
     if (!request.group) this.#send(peer, { founders: [...this.#options.members] });
-    else if (!this.#hasEntriesAfter(appliedIndex)) this.#sendState(peer, request);
-    else if (!this.#feed(peer, follower)) this.#send(peer, {});
+    else if (!this.#hasEntriesAfter(appliedIndex)) this.#sendSnapshotChunk(peer, request);
+    else if (!this.#sendEntries(peer, follower)) this.#send(peer, {});
   }
 
   flush(): void {
     this.#hasNewEntries = false;
     for (const [peer, follower] of this.#followers) {
-      if (this.#hasEntriesAfter(follower.sentIndex)) this.#feed(peer, follower);
+      if (this.#hasEntriesAfter(follower.sentIndex)) this.#sendEntries(peer, follower);
       // The entries that this follower needs are no longer buffered. Skip them; its next request
       // gets a snapshot.
       else follower.sentIndex = this.#lastCommittedIndex;
@@ -133,7 +133,7 @@ export class ReplicaFeed {
   }
 
   /** Sends the entries that fit the follower's window. Returns false if it sent none. */
-  #feed(peer: string, follower: Follower): boolean {
+  #sendEntries(peer: string, follower: Follower): boolean {
     const first = this.#buffer[0]?.entry.index ?? 0;
     let unackedBytes = 0;
     for (let at = follower.appliedIndex + 1; at <= follower.sentIndex; at += 1) {
@@ -158,14 +158,14 @@ export class ReplicaFeed {
     return hasSent;
   }
 
-  #sendState(peer: string, request: dwcp.IRaftFollow): void {
+  #sendSnapshotChunk(peer: string, request: dwcp.IRaftFollow): void {
     const isContinuation =
       this.#encodedSnapshot !== null && request.stateIndex === this.#encodedSnapshot.index;
     if (
       this.#encodedSnapshot === null ||
       (!isContinuation && !this.#hasEntriesAfter(this.#encodedSnapshot.index))
     )
-      this.#encode();
+      this.#encodeSnapshot();
     // A large state takes many turns, and the follower asks again.
     if (this.#encodedSnapshot === null) return this.#send(peer, {});
     const { index, data, digest } = this.#encodedSnapshot;
@@ -185,7 +185,7 @@ export class ReplicaFeed {
     this.#send(peer, { state });
   }
 
-  #encode(): void {
+  #encodeSnapshot(): void {
     if (this.#isEncoding) return;
     this.#isEncoding = true;
     this.#encodedSnapshot = null;
@@ -204,7 +204,7 @@ export class ReplicaFeed {
     send(peer, { from: path, to: path, raftFollowed });
   }
 
-  #forgetSilent(nowUs: number): void {
+  #forgetSilentFollowers(nowUs: number): void {
     for (const [peer, { lastContactUs }] of this.#followers) {
       if (nowUs - lastContactUs > FOLLOWER_EXPIRY_US) this.#followers.delete(peer);
     }

@@ -78,7 +78,7 @@ class Follower {
   #group: string | null;
   #machine: ReplicaMachine | null = null;
   /** Serves the log onward to other non-voting hosts. Null until the first of them asks. */
-  #feed: ReplicaFeed | null = null;
+  #downstreamFeed: ReplicaFeed | null = null;
   /**
    * The host that this follower reads the log from, and when we last polled it and heard from it.
    */
@@ -98,14 +98,14 @@ class Follower {
       makeNonce((count) => random.bytes(count)),
     );
     if (options.group !== null) this.#machine = this.#newMachine();
-    this.#tickLater(context, TICK_US);
+    this.#scheduleTick(context, TICK_US);
   }
 
   receive(message: ReplicaMessage, context: FollowerContext): void {
     switch (message.type) {
       case 'propose': {
         const { command, timeoutMs, done } = message;
-        if (this.#proposals.count === 0) this.#tickLater(context, TICK_US);
+        if (this.#proposals.count === 0) this.#scheduleTick(context, TICK_US);
         this.#proposals.add(command, deadlineUs(timeoutMs, context.nowUs()), done);
         return this.#propose(context);
       }
@@ -130,14 +130,14 @@ class Follower {
         return;
       case 'linkDown':
         this.#linkedPeers.delete(message.peer);
-        if (this.#feederHost === message.peer) this.#leaveFeeder(context);
+        if (this.#feederHost === message.peer) this.#switchFeeder(context);
         return;
       case 'envelope':
         return this.#onEnvelope(message.peer, message.envelope, context);
       case 'tick':
         return this.#tick(context);
       case 'resume':
-        if (this.#install()) this.#requestFeed(context);
+        if (this.#installSnapshot()) this.#requestFeed(context);
         return this.#reportStatus();
       default:
         return;
@@ -150,8 +150,8 @@ class Follower {
 
   #onEnvelope(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
     const { raftFollowed, raftRejections } = envelope;
-    if (raftRejections) return this.#proposals.sendAgain();
-    if (!raftFollowed) return this.#serve(peer, envelope, context);
+    if (raftRejections) return this.#proposals.markAllForResend();
+    if (!raftFollowed) return this.#serveDownstreamFollower(peer, envelope, context);
     if (peer !== this.#feederHost) return;
     const decoded = decodeFeedMessage(raftFollowed);
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message, context);
@@ -163,7 +163,7 @@ class Follower {
     // replies. Those do not count as signs of life, so we time out and switch to another host.
     if (header.leader !== null || feedData.type !== 'nothing')
       this.#lastContactUs = context.nowUs();
-    if (this.#lastFeedHeader?.leader !== header.leader) this.#proposals.sendAgain();
+    if (this.#lastFeedHeader?.leader !== header.leader) this.#proposals.markAllForResend();
     this.#lastFeedHeader = header;
     if (this.#onFeedData(feedData, context)) this.#requestFeed(context);
     this.#propose(context);
@@ -181,17 +181,17 @@ class Follower {
     }
     const machine = this.#machine;
     if (feedData.type === 'nothing' || machine === null) return false;
-    if (feedData.type === 'state') return this.#takeState(feedData, context);
+    if (feedData.type === 'state') return this.#onSnapshotChunk(feedData, context);
     const next = machine.appliedIndex + 1;
     const newEntries = feedData.entries.filter(({ index }) => index >= next);
     if (newEntries[0]?.index !== next) return false;
-    this.#feed?.committed(newEntries);
-    this.#feed?.flush();
+    this.#downstreamFeed?.onEntriesCommitted(newEntries);
+    this.#downstreamFeed?.flush();
     machine.work({ type: 'apply', entries: newEntries });
     return true;
   }
 
-  #takeState(chunk: FeedData & { type: 'state' }, context: FollowerContext): boolean {
+  #onSnapshotChunk(chunk: FeedData & { type: 'state' }, context: FollowerContext): boolean {
     const { snapshot } = chunk;
     if (snapshot.index <= (this.#machine?.appliedIndex ?? 0)) return false;
     const isSameSnapshot = this.#snapshotDownload?.snapshot.digest === snapshot.digest;
@@ -199,18 +199,18 @@ class Follower {
     if (!this.#snapshotDownload?.add(chunk.offset, chunk.data)) return !isSameSnapshot;
     if (!this.#snapshotDownload.isComplete) return true;
     this.#snapshotDownload.hash(this.#options.digest, context);
-    return this.#install();
+    return this.#installSnapshot();
   }
 
   /** Restores the state from a snapshot that is complete and hashed. Returns false if it did not. */
-  #install(): boolean {
+  #installSnapshot(): boolean {
     const [state, machine] = [this.#snapshotDownload, this.#machine];
-    if (!state?.hashed || machine === null) return false;
+    if (!state?.hashedData || machine === null) return false;
     const { index, digest } = state.snapshot;
     this.#snapshotDownload = null;
     if (index <= machine.appliedIndex) return false;
-    if (machine.restored(state.snapshot, state.hashed)) {
-      this.#feed?.restored(index);
+    if (machine.restored(state.snapshot, state.hashedData)) {
+      this.#downstreamFeed?.restored(index);
       return true;
     }
     const what = "received a corrupt snapshot of the cluster's state; requesting it again";
@@ -239,13 +239,13 @@ class Follower {
       { peer, code: 'ERR_DWCP_PROTOCOL' },
       `stopped reading the log from a peer: ${why}`,
     );
-    this.#leaveFeeder(context);
+    this.#switchFeeder(context);
   }
 
   // ---- serving other followers ------------------------------------------------------------------
 
   /** Serves the log only to hosts that joined later, so followers can never form a cycle. */
-  #serve(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
+  #serveDownstreamFollower(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
     const {
       self,
       application: { hosts },
@@ -265,7 +265,7 @@ class Follower {
       const { proposals } = decoded.value;
       return proposals.length === 0 ? this.#wakeVoters() : this.#forward(proposals);
     }
-    this.#feed ??= new ReplicaFeed(
+    this.#downstreamFeed ??= new ReplicaFeed(
       {
         group,
         members: hosts.initialVoters,
@@ -280,26 +280,26 @@ class Follower {
       },
       machine.appliedIndex,
     );
-    this.#feed.onFollowRequest(peer, envelope.raftFollow, context.nowUs());
+    this.#downstreamFeed.onFollowRequest(peer, envelope.raftFollow, context.nowUs());
   }
 
   // ---- polling ----------------------------------------------------------------------------------
 
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
-    this.#install();
+    this.#installSnapshot();
     if (this.#feederHost !== null && nowUs - this.#lastContactUs > FEEDER_TIMEOUT_US)
-      this.#leaveFeeder(context);
+      this.#switchFeeder(context);
     else if (nowUs >= nextAlignedTickUs(this.#lastFeedRequestUs, FEED_POLL_INTERVAL_US))
       this.#requestFeed(context);
     this.#proposals.expire(nowUs, () => noQuorumError(this.#status()));
-    this.#proposals.silentSince(nowUs - PROPOSAL_LIMITS.retryUs);
+    this.#proposals.markForResendUpTo(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
     const isWaiting = this.#proposals.count > 0;
     if (isWaiting) this.#wakeVoters();
-    const isIdleAndFed =
+    const isIdleAndInContact =
       !isWaiting && this.#lastContactUs >= nowUs - FEEDER_TIMEOUT_US + FEED_POLL_INTERVAL_US;
-    this.#tickLater(context, isIdleAndFed ? FEED_POLL_INTERVAL_US : TICK_US);
+    this.#scheduleTick(context, isIdleAndInContact ? FEED_POLL_INTERVAL_US : TICK_US);
   }
 
   /** Commands go straight to the leader. If it is silent, the voters may rest without noticing. */
@@ -308,11 +308,11 @@ class Follower {
     this.#options.send(this.#feederHost, encodeProposals(this.#group, [], true));
   }
 
-  #tickLater(context: FollowerContext, periodUs: number): void {
+  #scheduleTick(context: FollowerContext, periodUs: number): void {
     context.setTimer('tick', nextAlignedTickUs(context.nowUs(), periodUs), { type: 'tick' });
   }
 
-  #leaveFeeder(context: FollowerContext): void {
+  #switchFeeder(context: FollowerContext): void {
     const before = this.#feederHost;
     this.#feederHost = null;
     this.#lastFeedHeader = null;
@@ -396,11 +396,11 @@ class Follower {
       snapshotMibReceived: Math.floor((this.#snapshotDownload?.receivedBytes ?? 0) / 2 ** 20),
       waitingProposals: this.#proposals.count,
       waitingBytes: this.#proposals.bytes,
-      problem: this.#problem(),
+      problem: this.#describeProblem(),
     };
   }
 
-  #problem(): string | null {
+  #describeProblem(): string | null {
     if (this.#lastFeedHeader === null)
       return 'this host is not a voter, and cannot reach any voter of its cluster';
     if (this.#lastFeedHeader.leader === null) return `${this.#feederHost} knows of no leader`;

@@ -151,8 +151,8 @@ export class StateActor {
     const link = this.#links.get(transfer.peer);
     assert(link !== undefined, 'the core opens transfers only on links that are up');
     if (direction === 'serve') {
-      const served = context.completion<void>(() => ({ type: 'served', transfer }));
-      this.#transfers.set(transfer, this.#shelf.serve(link, transfer, served));
+      const onServed = context.completion<void>(() => ({ type: 'served', transfer }));
+      this.#transfers.set(transfer, this.#shelf.serve(link, transfer, onServed));
     } else {
       const tell = context.listener<ChunkReceiveEvent>((event) => ({
         type: 'receiveEvent',

@@ -4,8 +4,8 @@
  */
 import {
   type PublishOptions,
+  SHARED_STATE_LIMITS,
   type SharedState,
-  STATE_LIMITS,
   type StateManifest,
   type StateName,
   type StateProgress,
@@ -27,7 +27,7 @@ import { spawnHostWatchingActor } from '../../membership/actor-body.ts';
 import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
 import { StateActor, type StateActorMessage, type StateNamespace } from './actor.ts';
 
-const STATE_BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
+const STATE_BYTES_MAX = SHARED_STATE_LIMITS.chunks * SHARED_STATE_LIMITS.chunkBytes;
 
 export class StateFacade implements SharedState {
   /**
@@ -36,7 +36,7 @@ export class StateFacade implements SharedState {
   readonly protocol: Protocol;
   /** Reports an exception of the caller's `onProgress`. */
   onException: (error: DwcpError) => void = () => {};
-  readonly #shelf: StateStore;
+  readonly #store: StateStore;
   readonly #calls = new PendingCalls();
   readonly #namesBeingPublished = new Set<string>();
   #spawnedActor: {
@@ -44,8 +44,8 @@ export class StateFacade implements SharedState {
     readonly dependencies: ProtocolDependencies;
   } | null = null;
 
-  constructor(shelf: StateStore, space: StateNamespace = 'state') {
-    this.#shelf = shelf;
+  constructor(store: StateStore, space: StateNamespace = 'state') {
+    this.#store = store;
     this.protocol = {
       routePrefix: space,
       spawn: (host, dependencies) => {
@@ -53,7 +53,7 @@ export class StateFacade implements SharedState {
           host,
           space,
           dependencies.group,
-          () => new StateActor(dependencies, this.#shelf, space),
+          () => new StateActor(dependencies, this.#store, space),
         );
         this.#spawnedActor = { actor, dependencies };
         return actor;
@@ -64,8 +64,8 @@ export class StateFacade implements SharedState {
   async publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt> {
     assert(this.#spawnedActor !== null, 'a running node has spawned its protocols');
     const { actor, dependencies } = this.#spawnedActor;
-    const state = acceptName({ origin: dependencies.self, name });
-    const to = acceptReceivers(options?.to, dependencies);
+    const state = validateStateName({ origin: dependencies.self, name });
+    const to = validateReceivers(options?.to, dependencies);
     checkBytes(name, bytes);
     if (this.#namesBeingPublished.has(name))
       throw busyError(`"${name}" is already being published`);
@@ -79,7 +79,7 @@ export class StateFacade implements SharedState {
     };
     let isWanted = true;
     const send = async (): Promise<StateReceipt> => {
-      const manifest = await this.#shelf.write(state, bytes);
+      const manifest = await this.#store.write(state, bytes);
       const hosts = await toPromise<readonly StateProgress[]>((done) => {
         if (!isWanted) return done(succeeded([]));
         const tellResult = actor.tell({ type: 'publish', manifest, to, onProgress, done });
@@ -102,20 +102,20 @@ export class StateFacade implements SharedState {
   }
 
   read(state: StateName): Promise<Uint8Array | null> {
-    return this.#call(async () => this.#shelf.read(acceptName(state)));
+    return this.#call(async () => this.#store.read(validateStateName(state)));
   }
 
   list(): Promise<readonly StateSummary[]> {
-    return this.#call(async () => (await this.#shelf.list()).map(summaryOf));
+    return this.#call(async () => (await this.#store.list()).map(summaryOf));
   }
 
   remove(state: StateName): Promise<void> {
-    return this.#call(async () => this.#shelf.remove(acceptName(state)));
+    return this.#call(async () => this.#store.remove(validateStateName(state)));
   }
 
   /** Removes all states, including partially received ones. */
   clear(): Promise<void> {
-    return this.#call(() => this.#shelf.clear());
+    return this.#call(() => this.#store.clear());
   }
 
   /** Fails pending calls and waits for file operations to end. Stop the transfer actor first. */
@@ -125,7 +125,7 @@ export class StateFacade implements SharedState {
         hint: 'Start the agent again, then repeat the request.',
       }),
     );
-    return this.#shelf.settled();
+    return this.#store.settled();
   }
 
   #call<T>(work: () => Promise<T>, options?: CallOptions): Promise<T> {
@@ -133,21 +133,21 @@ export class StateFacade implements SharedState {
   }
 }
 
-function acceptName(state: StateName | undefined): StateName {
+function validateStateName(state: StateName | undefined): StateName {
   return {
     origin: validateInput(nodeId, 'the origin of a state', state?.origin),
     name: validateInput(nodeId, 'the name of a state', state?.name),
   };
 }
 
-function acceptReceivers(
+function validateReceivers(
   to: readonly string[],
   { self, group }: ProtocolDependencies,
 ): readonly string[] {
-  if (!Array.isArray(to) || to.length === 0 || to.length > STATE_LIMITS.receivers) {
+  if (!Array.isArray(to) || to.length === 0 || to.length > SHARED_STATE_LIMITS.receivers) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
-      `the calling program passed invalid receivers: "to" must list 1 to ${STATE_LIMITS.receivers} hosts`,
+      `the calling program passed invalid receivers: "to" must list 1 to ${SHARED_STATE_LIMITS.receivers} hosts`,
       { hint: 'Fix the calling program: pass an array of host names.' },
     );
   }

@@ -14,7 +14,7 @@ import {
   type DomainAction,
   type DomainKnowledge,
   type ExpectDomainAction,
-  homeOf,
+  homeHostOf,
   type LoggedDomain,
 } from '../../../protocols/vms/domains/knowledge.ts';
 import type { VmInput } from '../../../protocols/vms/procedure.ts';
@@ -27,10 +27,10 @@ import {
   outcomeOf,
   succeeded,
 } from '../../../util/errors.ts';
-import { type InterruptibleWork, mapEach } from '../../../util/slices.ts';
+import { type InterruptibleWork, mapInterruptibly } from '../../../util/slices.ts';
 import { attempt } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
-import { acceptDomainSpec, type Definition, factsOf } from '../../definitions/definition.ts';
+import { acceptDomainSpec, type Definition, vmFactsOfSpec } from '../../definitions/definition.ts';
 import { domainContentsOf } from '../../definitions/domain-contents.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
 import { GuardedUuidList } from './hook-list.ts';
@@ -51,7 +51,7 @@ interface DomainIndex {
   isXmlParsed: boolean;
 }
 
-const DONE: VmInput = { type: 'done' };
+const DONE_INPUT: VmInput = { type: 'done' };
 
 export class HostDomains {
   readonly domainKnowledge: DomainKnowledge;
@@ -66,7 +66,7 @@ export class HostDomains {
     this.domainKnowledge = {
       hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
       get: (vm) => loggedDomain(dependencies.definitions.get(vm)),
-      vmOf: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
+      vmOfUuid: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
       adopterOf: (uuid) => this.hookList.adopterOf(uuid),
       isStarting: (vm) => this.#startingDomains.has(vm),
     };
@@ -81,17 +81,20 @@ export class HostDomains {
     return this.#index().uuids;
   }
 
-  /** Parses what `all` and `vmOf` need. */
+  /** Parses what `all` and `vmOfUuid` need. */
   parseDefinitions(): InterruptibleWork<void> {
     return this.#dependencies.definitions.parseAll();
   }
 
   /** Parses the XML of every domain, so that no command has to do it for thousands at once. */
-  *readAhead(): InterruptibleWork<void> {
+  *preparseDomainXml(): InterruptibleWork<void> {
     yield* this.parseDefinitions();
     const index = this.#index();
     if (index.isXmlParsed) return;
-    yield* mapEach(index.all, ([vm, { spec }]) => domainContentsOf(spec) && factsOf(vm, spec));
+    yield* mapInterruptibly(
+      index.all,
+      ([vm, { spec }]) => domainContentsOf(spec) && vmFactsOfSpec(vm, spec),
+    );
     index.isXmlParsed = true;
   }
 
@@ -113,26 +116,27 @@ export class HostDomains {
   }
 
   /** The domains that this host owns and that may have a QEMU here, except those that are `listedVms`. */
-  runningHere(listedVms: { has(vm: string): boolean }): readonly string[] {
+  unlistedRunningDomains(listedVms: { has(vm: string): boolean }): readonly string[] {
     const { self, ownership, ports } = this.#dependencies;
     const unlistedOwnedVms = ownership
       .list()
       .filter(({ vm, owner }) => owner === self && !listedVms.has(vm));
     return unlistedOwnedVms
       .map(({ vm }) => vm)
-      .filter((vm) => this.domainKnowledge.get(vm) !== null && ports.domains?.mayRun(vm));
+      .filter((vm) => this.domainKnowledge.get(vm) !== null && ports.domains?.mayBeRunning(vm));
   }
 
   *list(): InterruptibleWork<readonly DefinedDomain[]> {
     yield* this.parseDefinitions();
-    const listed = yield* mapEach(this.all(), ([vm, domain]) => {
+    const listed = yield* mapInterruptibly(this.all(), ([vm, domain]) => {
       const { spec } = domain;
       const [summary, contents] = [this.#summaryOf(vm, domain), domainContentsOf(spec)];
       if (summary === null || contents === null) return null;
       const { kind, uuid, sharedDisks } = spec;
-      const proven = this.#dependencies.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
+      const specWithProvenDisks =
+        this.#dependencies.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
       const localDisks = contents.files.filter(
-        (file) => !isDeclaredShared(file, proven.sharedDisks),
+        (file) => !isDeclaredShared(file, specWithProvenDisks.sharedDisks),
       );
       return { ...summary, spec: { kind, uuid, sharedDisks, localDisks } };
     });
@@ -141,13 +145,15 @@ export class HostDomains {
 
   *summaries(): InterruptibleWork<readonly DomainSummary[]> {
     yield* this.parseDefinitions();
-    const listed = yield* mapEach(this.all(), ([vm, domain]) => this.#summaryOf(vm, domain));
+    const listed = yield* mapInterruptibly(this.all(), ([vm, domain]) =>
+      this.#summaryOf(vm, domain),
+    );
     return listed.filter((each) => each !== null);
   }
 
   #summaryOf(vm: string, { spec, autostart }: LoggedDomain): DomainSummary | null {
     const { ownership, definitions } = this.#dependencies;
-    const facts = outcomeOf(() => factsOf(vm, spec));
+    const facts = outcomeOf(() => vmFactsOfSpec(vm, spec));
     if (!facts.ok) return null;
     return {
       vm,
@@ -159,18 +165,18 @@ export class HostDomains {
   }
 
   homeOf(vm: string, spec: DomainSpec): string | null {
-    return homeOf(spec, this.#dependencies.ownership.history(vm));
+    return homeHostOf(spec, this.#dependencies.ownership.history(vm));
   }
 
   names(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
     const isWanted = ({ name, uuid }: DomainId): boolean =>
       which !== 'unmanaged' || this.domainKnowledge.get(name)?.spec.uuid !== uuid;
-    const listed: Completion<readonly DomainId[]> = (all) => {
+    const onListed: Completion<readonly DomainId[]> = (all) => {
       if (!all.ok) return done(all);
       const names = all.value.filter(isWanted).map(({ name }) => name);
       done(succeeded(names.sort()));
     };
-    this.#withLibvirt(done, (libvirt) => libvirt.list(listed));
+    this.#withLibvirt(done, (libvirt) => libvirt.list(onListed));
   }
 
   get hookProblem(): DwcpError | null {
@@ -204,17 +210,18 @@ export class HostDomains {
   open(vm: string, spec: DomainSpec, done: Completion<Guest>, onProgress: OnProgress): void {
     const isHome = this.homeOf(vm, spec) === this.#dependencies.self;
     this.#withLibvirt(done, (libvirt) =>
-      libvirt.start(vm, spec, isHome, this.#whileStarting(libvirt, vm, spec, done), onProgress),
+      libvirt.start(vm, spec, isHome, this.#trackStart(libvirt, vm, spec, done), onProgress),
     );
   }
 
   perform(vm: string, action: DomainAction, answer: Completion<VmInput>): void {
-    const done: Completion<unknown> = (outcome) => answer(outcome.ok ? succeeded(DONE) : outcome);
+    const done: Completion<unknown> = (outcome) =>
+      answer(outcome.ok ? succeeded(DONE_INPUT) : outcome);
     switch (action.type) {
       case 'readDomain':
         return this.#read(vm, answer);
       case 'readActiveDomains':
-        return this.#readActive(action.paths, answer);
+        return this.#readActiveDomains(action.paths, answer);
       case 'defineDomain':
         return this.#withLibvirt(done, (libvirt) => libvirt.define(action.xml, done));
       case 'undefineDomain':
@@ -224,7 +231,7 @@ export class HostDomains {
           libvirt.setAutostart(vm, action.autostart, done),
         );
       case 'putDomain':
-        return this.#put(vm, action.domain, done);
+        return this.#putDefinition(vm, action.domain, done);
       case 'recordSharedDisks':
         return this.#recordSharedDisks(vm, action.spec, done);
       case 'guardDomain':
@@ -253,7 +260,7 @@ export class HostDomains {
     });
   }
 
-  #readActive(paths: readonly string[], answer: Completion<VmInput>): void {
+  #readActiveDomains(paths: readonly string[], answer: Completion<VmInput>): void {
     const { self, ports } = this.#dependencies;
     if (ports.domains === undefined) return answer(failed(noLibvirtError(self)));
     ports.domains.activeDomains(paths, (read) => {
@@ -261,7 +268,7 @@ export class HostDomains {
     });
   }
 
-  #put(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
+  #putDefinition(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
     const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
     const { definitions } = this.#dependencies;
@@ -285,12 +292,12 @@ export class HostDomains {
     done(attempt(() => libvirt?.declareShared?.({ name: vm, uuid }, sharedDisks)));
   }
 
-  /** `registered` lets libvirt go on with a start that an operator gave it. */
+  /** `onRegistered` lets libvirt go on with a start that an operator gave it. */
   #expectStart(
     libvirt: LocalLibvirt,
     vm: string,
     plan: ExpectDomainAction,
-    registered: Completion<unknown>,
+    onRegistered: Completion<unknown>,
   ): void {
     const { adoption, warn } = this.#dependencies;
     let isAllowed = false;
@@ -298,11 +305,11 @@ export class HostDomains {
       const spec = this.domainKnowledge.get(vm)?.spec;
       assert(spec !== undefined, 'a domain without a definition is refused before it is opened');
       isAllowed = true;
-      registered(succeeded(undefined));
-      libvirt.attach(vm, spec.sharedDisks, this.#whileStarting(libvirt, vm, spec, opened));
+      onRegistered(succeeded(undefined));
+      libvirt.attach(vm, spec.sharedDisks, this.#trackStart(libvirt, vm, spec, opened));
     };
     adoption.adopt({ name: vm, plan, open, isDomain: true }, (adopted) => {
-      if (!isAllowed) registered(adopted);
+      if (!isAllowed) onRegistered(adopted);
       else if (!adopted.ok)
         warn(
           { vm },
@@ -312,7 +319,7 @@ export class HostDomains {
   }
 
   /** Marks the domain as starting until it is attached, or certainly off. */
-  #whileStarting(
+  #trackStart(
     libvirt: LocalLibvirt,
     vm: string,
     { sharedDisks }: SharedDiskSpec,

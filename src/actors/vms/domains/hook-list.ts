@@ -5,14 +5,14 @@
 import type { DomainHook } from '../../../ports/domains.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 
-/** For how many calls of `follow` a UUID stays although the log has not shown it yet. */
+/** For how many calls of `syncWithLog` a UUID stays although the log has not shown it yet. */
 const UNLOGGED_UUID_GRACE_ROUNDS = 60;
 const PENDING_ADOPTIONS_MAX = 4_096;
 
 interface PendingAdoption {
   /** Null for a UUID that the hook had when the agent started. */
   readonly adopter: string | null;
-  roundsLeft: number;
+  graceRoundsLeft: number;
 }
 
 export class GuardedUuidList {
@@ -23,8 +23,11 @@ export class GuardedUuidList {
 
   constructor(hook: DomainHook | undefined) {
     this.#hook = hook;
-    for (const uuid of hook?.guarded() ?? []) {
-      this.#pendingAdoptions.set(uuid, { adopter: null, roundsLeft: UNLOGGED_UUID_GRACE_ROUNDS });
+    for (const uuid of hook?.guardedUuids() ?? []) {
+      this.#pendingAdoptions.set(uuid, {
+        adopter: null,
+        graceRoundsLeft: UNLOGGED_UUID_GRACE_ROUNDS,
+      });
     }
   }
 
@@ -35,22 +38,22 @@ export class GuardedUuidList {
   add(uuid: string, adopter: string, done: Completion<void>): void {
     if (this.#pendingAdoptions.size >= PENDING_ADOPTIONS_MAX)
       return done(failed(tooManyAdoptionsError()));
-    this.#pendingAdoptions.set(uuid, { adopter, roundsLeft: UNLOGGED_UUID_GRACE_ROUNDS });
-    this.#install(done);
+    this.#pendingAdoptions.set(uuid, { adopter, graceRoundsLeft: UNLOGGED_UUID_GRACE_ROUNDS });
+    this.#installInHook(done);
   }
 
   /** Takes the UUIDs of a log that has caught up. It also repairs a hook that was removed. */
-  follow(loggedUuids: readonly string[], done: Completion<void>): void {
+  syncWithLog(loggedUuids: readonly string[], done: Completion<void>): void {
     this.#loggedUuids = loggedUuids;
     for (const uuid of loggedUuids) this.#pendingAdoptions.delete(uuid);
     for (const [uuid, pending] of this.#pendingAdoptions) {
-      pending.roundsLeft -= 1;
-      if (pending.roundsLeft <= 0) this.#pendingAdoptions.delete(uuid);
+      pending.graceRoundsLeft -= 1;
+      if (pending.graceRoundsLeft <= 0) this.#pendingAdoptions.delete(uuid);
     }
-    this.#install(done);
+    this.#installInHook(done);
   }
 
-  #install(done: Completion<void>): void {
+  #installInHook(done: Completion<void>): void {
     const uuids = [...new Set([...this.#loggedUuids, ...this.#pendingAdoptions.keys()])].sort();
     const isUnused = uuids.length === 0 && this.#installedUuidsKey === '';
     if (this.#hook === undefined || isUnused) return done(succeeded(undefined));

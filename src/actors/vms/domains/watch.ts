@@ -61,7 +61,10 @@ class DomainWatcher {
   readonly #reconcilingVms = new Set<string>();
   readonly #reconciledKeyByVm = new Map<string, string>();
   /** The last problem of each domain, and of the hook under the empty name. */
-  readonly #problems = new Map<string, { readonly message: string; readonly count: number }>();
+  readonly #lastProblemByVm = new Map<
+    string,
+    { readonly message: string; readonly count: number }
+  >();
   #vmsLeftInRound: string[] = [];
   /** The other hosts' domains that are due, and wait for a later round. */
   #foreignBacklog: string[] = [];
@@ -87,7 +90,7 @@ class DomainWatcher {
 
   receive(message: DomainWatchMessage, context: Context): void {
     if (message.type === 'poll') return this.#poll(context);
-    if (message.type === 'readAhead') return this.#readAhead(context);
+    if (message.type === 'readAhead') return this.#preparseDomainXml(context);
     if (message.type === 'planRound') return this.#continuePlanning(context);
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
     this.#reconcilingVms.delete(message.vm);
@@ -100,13 +103,13 @@ class DomainWatcher {
   #poll(context: Context): void {
     const { ownership, domains, libvirt } = this.#dependencies;
     schedulePoll(context);
-    context.effect(() => libvirt.reviewOrphans());
+    context.effect(() => libvirt.retryOrphanCleanup());
     if (ownership.hasCaughtUp?.() === false) return;
-    if (this.#xmlParsingWork === null) this.#readAhead(context);
+    if (this.#xmlParsingWork === null) this.#preparseDomainXml(context);
     if (!runSlice(context, domains.parseDefinitions()).done) return;
     const uuids = domains.uuids();
-    const guarded = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
-    context.effect(() => domains.hookList.follow(uuids, guarded));
+    const onHookUpdated = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
+    context.effect(() => domains.hookList.syncWithLog(uuids, onHookUpdated));
     if (this.#vmsLeftInRound.length > 0) return this.#reconcileNext(context);
     this.#roundPlanning ??= this.#planRound(domains.all().map(([vm]) => vm));
     this.#continuePlanning(context);
@@ -127,7 +130,7 @@ class DomainWatcher {
       0,
       CONCURRENT_CHECKS_MAX - this.#reconcilingVms.size,
     )) {
-      const foreignStateKey = this.#foreignState(vm);
+      const foreignStateKey = this.#foreignStateKeyOf(vm);
       const done = context.completion<void>((outcome) => {
         return { type: 'reconciled', vm, foreignStateKey, outcome };
       });
@@ -136,34 +139,34 @@ class DomainWatcher {
     }
   }
 
-  #readAhead(context: Context): void {
-    this.#xmlParsingWork ??= this.#dependencies.domains.readAhead();
+  #preparseDomainXml(context: Context): void {
+    this.#xmlParsingWork ??= this.#dependencies.domains.preparseDomainXml();
     if (runSlice(context, this.#xmlParsingWork).done) this.#xmlParsingWork = null;
     else context.setTimer('readAhead', context.nowUs(), { type: 'readAhead' });
   }
 
   *#planRound(vms: readonly string[]): InterruptibleWork<void> {
     const defined = new Set(['', ...vms]);
-    for (const table of [this.#reconciledKeyByVm, this.#problems]) {
+    for (const table of [this.#reconciledKeyByVm, this.#lastProblemByVm]) {
       for (const vm of table.keys()) if (!defined.has(vm)) table.delete(vm);
     }
-    const foreign = new Set<string>();
-    const due: string[] = [];
+    const foreignVms = new Set<string>();
+    const dueVms: string[] = [];
     for (const vm of vms) {
       yield;
-      const state = this.#foreignState(vm);
+      const state = this.#foreignStateKeyOf(vm);
       if (this.#reconcilingVms.has(vm) || this.#reconciledKeyByVm.get(vm) === state) continue;
-      if (state !== null) foreign.add(vm);
-      due.push(vm);
+      if (state !== null) foreignVms.add(vm);
+      dueVms.push(vm);
     }
-    const waiting = this.#foreignBacklog.filter((vm) => foreign.has(vm));
-    this.#foreignBacklog = [...new Set([...waiting, ...foreign])];
+    const waiting = this.#foreignBacklog.filter((vm) => foreignVms.has(vm));
+    this.#foreignBacklog = [...new Set([...waiting, ...foreignVms])];
     const batch = new Set(this.#foreignBacklog.splice(0, FOREIGN_DOMAINS_PER_ROUND_MAX));
-    this.#vmsLeftInRound = due.filter((vm) => !foreign.has(vm) || batch.has(vm));
+    this.#vmsLeftInRound = dueVms.filter((vm) => !foreignVms.has(vm) || batch.has(vm));
   }
 
   /** Null while this host has a part in the domain. */
-  #foreignState(vm: string): string | null {
+  #foreignStateKeyOf(vm: string): string | null {
     const { ownership, domains, knowledge } = this.#dependencies;
     const spec = domains.domainKnowledge.get(vm)?.spec;
     const home = spec && domains.homeOf(vm, spec);
@@ -175,11 +178,11 @@ class DomainWatcher {
 
   /** Warns once, at the second look: the first may have met a domain that was just being killed. */
   #report(vm: string, outcome: Outcome<void>, context: Context): void {
-    if (outcome.ok) return void this.#problems.delete(vm);
+    if (outcome.ok) return void this.#lastProblemByVm.delete(vm);
     const { message, hint } = outcome.error;
-    const before = this.#problems.get(vm);
+    const before = this.#lastProblemByVm.get(vm);
     const count = before?.message === message ? before.count + 1 : 1;
-    this.#problems.set(vm, { message, count });
+    this.#lastProblemByVm.set(vm, { message, count });
     if (count === 2)
       context.effect(() => this.#dependencies.warn({ ...(vm && { vm }), hint }, message));
   }

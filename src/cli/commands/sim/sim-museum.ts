@@ -132,11 +132,13 @@ function startProgressBar(count: number, { json }: JsonOption): SingleBar | null
 
 function describeBugReport(report: BugReport): string {
   const { id, story, source, seeds, tried, seedsToFind, caughtBy, cleanFails, scenario } = report;
-  const caught = Object.entries(caughtBy).map(([checker, count]) => `${checker} ${count}`);
+  const checkerCountTexts = Object.entries(caughtBy).map(
+    ([checker, count]) => `${checker} ${count}`,
+  );
   const seedCountsText = seeds.map((each, at) => each ?? `missed in ${tried[at]}`).join(', ');
   const median = seedsToFind === null ? 'MISSED' : `${seedsToFind} seeds`;
   return [
-    `${id}: ${median} (${seedCountsText}) at depth ${scenario}, by ${caught.join(', ') || 'nobody'}`,
+    `${id}: ${median} (${seedCountsText}) at depth ${scenario}, by ${checkerCountTexts.join(', ') || 'nobody'}`,
     `  ${story}`,
     `  ${source}`,
     ...(cleanFails.length === 0 ? [] : [`  clean code fails too: seeds ${cleanFails.join(', ')}`]),

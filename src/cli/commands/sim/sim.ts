@@ -98,11 +98,11 @@ function addRunCommand(sim: Command): void {
         },
       });
       bar?.stop();
-      const missed = summary.missed.map((label) => `never seen: ${label}`);
+      const missedProbeLines = summary.missed.map((label) => `never seen: ${label}`);
       const seedCountText = `${summary.seeds - summary.failed.length} of ${summary.seeds} seeds ok`;
       const events = `${summary.events} events, ${summary.simulatedMs} simulated ms`;
       const total = `${seedCountText}, ${events}, ${summary.wallMs} ms`;
-      const text = [...describeCoverage(summary), ...missed, total].join('\n');
+      const text = [...describeCoverage(summary), ...missedProbeLines, total].join('\n');
       printResult(options, summary, text);
       if (!summary.ok) process.exitCode = 1;
     });
@@ -159,8 +159,8 @@ function addShrinkCommand(sim: Command): void {
       const { tools, replay, scenario } = opened;
       const { inOwnTask, recordReplay, shrink } = tools;
       const maxMs = parseCount(options.maxMs, 60_000, '--max-ms');
-      const onProgress = (faults: number, runs: number): void => {
-        process.stderr.write(`${faults} faults after ${runs} runs\n`);
+      const onProgress = (faultCount: number, runs: number): void => {
+        process.stderr.write(`${faultCount} faults after ${runs} runs\n`);
       };
       const shrunk = await inOwnTask(() =>
         shrink(scenario, replay, { maxMs, maxRuns: 10_000, onProgress }),
@@ -186,10 +186,10 @@ function addShrinkCommand(sim: Command): void {
       const counts = { runs, faultsBefore, faultsAfter, events };
       const { plan, workload } = configuration;
       const document = { scenario: replay.scenario, seed: replay.seed, ...counts, violation };
-      const faults = plan.faults.map((fault) => `  ${JSON.stringify(fault)}`);
+      const faultLines = plan.faults.map((fault) => `  ${JSON.stringify(fault)}`);
       const summaryText = [
         `${faultsBefore} faults became ${faultsAfter}, in ${runs} runs: ${violation?.message}`,
-        ...faults,
+        ...faultLines,
         `npx dwcp sim replay ${out}`,
       ].join('\n');
       printResult(options, { ...document, plan, workload, replay: out }, summaryText);
@@ -242,11 +242,11 @@ function parseSimulationSize({ chaosMs, operations }: RunOptions): Omit<Simulate
   };
 }
 
-function startProgressBar(seeds: number, { json }: JsonOption): SingleBar | null {
-  if (!process.stderr.isTTY || json === true || seeds === 1) return null;
+function startProgressBar(seedCount: number, { json }: JsonOption): SingleBar | null {
+  if (!process.stderr.isTTY || json === true || seedCount === 1) return null;
   const format = '{bar} {percentage}% | {value}/{total} seeds | {eta_formatted} to go';
   const bar = new SingleBar({ format, stream: process.stderr, hideCursor: true, barsize: 24 });
-  bar.start(seeds, 0);
+  bar.start(seedCount, 0);
   return bar;
 }
 

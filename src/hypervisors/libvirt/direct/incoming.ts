@@ -40,9 +40,13 @@ export class IncomingRamAllocator {
   }
 
   /** Throws if the domain needs RAM that this host lacks. */
-  choose(admitted: AdmittedXml, { launch }: GuestDescription): ChosenRam {
+  choose(admittedXml: AdmittedXml, { launch }: GuestDescription): ChosenRam {
     const source = readRamParameters(launch);
-    const chosen = chooseArrivalRam({ ...admitted, source, destination: this.#offer() });
+    const chosen = chooseArrivalRam({
+      ...admittedXml,
+      source,
+      destination: this.#unreservedRamOffer(),
+    });
     const note = describeArrivalRam(chosen, source);
     const leavesDirectPath = chosen.sharedRamChange === 'loses' && source.ramLayout !== null;
     const warnings = {
@@ -55,12 +59,12 @@ export class IncomingRamAllocator {
   }
 
   /** Chooses the RAM, and reserves its space while `start` starts the QEMU. */
-  *reserving<T>(
-    admitted: AdmittedXml,
+  *withReservedRam<T>(
+    admittedXml: AdmittedXml,
     description: GuestDescription,
     start: (ram: ChosenRam) => Steps<T>,
   ): Steps<T> {
-    const chosen = this.choose(admitted, description);
+    const chosen = this.choose(admittedXml, description);
     const claim = { name: description.name, sizeBytes: totalMemoryBytes(chosen.liveDomain) };
     if (usesBackingDirectory(chosen.liveDomain)) this.#startingDomains.add(claim);
     try {
@@ -70,7 +74,7 @@ export class IncomingRamAllocator {
     }
   }
 
-  #offer(): RamOffer {
+  #unreservedRamOffer(): RamOffer {
     const host = this.#host;
     // In this order, a file that QEMU creates meanwhile counts twice rather than not at all.
     let reservedBytes = 0;
@@ -81,11 +85,11 @@ export class IncomingRamAllocator {
     }
     const offer = host.ram.offer();
     const { path, freeBytes } = offer.directory;
-    const unreserved = (bytes: number): number => Math.max(0, bytes - reservedBytes);
+    const minusReserved = (bytes: number): number => Math.max(0, bytes - reservedBytes);
     return {
       ...offer,
-      freeMemoryBytes: unreserved(offer.freeMemoryBytes),
-      directory: { path, freeBytes: freeBytes === null ? null : unreserved(freeBytes) },
+      freeMemoryBytes: minusReserved(offer.freeMemoryBytes),
+      directory: { path, freeBytes: freeBytes === null ? null : minusReserved(freeBytes) },
     };
   }
 }

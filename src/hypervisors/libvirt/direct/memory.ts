@@ -31,17 +31,17 @@ export interface DescribedRam {
 
 export class DomainMemory {
   readonly #dependencies: DirectDependencies;
-  #path: MemoryPath | null;
+  #memoryPath: MemoryPath | null;
 
   /** A domain that is arriving on the direct path needs no probe, which would delay its verification. */
-  constructor(dependencies: DirectDependencies, arrivesDirectly: boolean) {
-    this.#path = arrivesDirectly ? { dataPath: 'direct', reason: null } : null;
+  constructor(dependencies: DirectDependencies, arrivesOnDirectPath: boolean) {
+    this.#memoryPath = arrivesOnDirectPath ? { dataPath: 'direct', reason: null } : null;
     this.#dependencies = dependencies;
   }
 
   /** The data path as of the last `describe`. */
   get path(): MemoryPath | null {
-    return this.#path;
+    return this.#memoryPath;
   }
 
   *describe(domain: XmlElement, options: MigrationRequestOptions): Steps<DescribedRam> {
@@ -55,15 +55,15 @@ export class DomainMemory {
         ? 'its RAM is not shared'
         : (memoryDeviceObstacle(domain) ??
           nestingProblem ??
-          (yield* call<string | null>((done) => ram.findDirectObstacle(process, done))));
+          (yield* call<string | null>((done) => ram.findDirectPathObstacle(process, done))));
     const facts = {
       directPathObstacle: obstacle,
       isDirectMemoryFlagOn: mayUseDirectPath,
       mayPostcopy: false,
       prepared: null,
     };
-    this.#path = chooseDataPath(facts).memory;
-    const { reason } = this.#path;
+    this.#memoryPath = chooseDataPath(facts).memory;
+    const { reason } = this.#memoryPath;
     if (hold && reason !== null) throw cannotHoldError(process.reference.name, reason);
     const offeredRam = reason === null ? shared : null;
     return {
@@ -80,7 +80,7 @@ export class DomainMemory {
 
   *openDirect(
     options: OutgoingOptions,
-    openDevices: OpenDeviceMigration,
+    openDeviceMigration: OpenDeviceMigration,
   ): Steps<OutgoingMigration> {
     const { process } = this.#dependencies;
     const mustRecheckNesting = yield* dialogueSteps(
@@ -88,6 +88,6 @@ export class DomainMemory {
       checkNestingAtStart(process.reference.name),
     );
     const outgoing = new DirectDomainOutgoing(this.#dependencies, options, mustRecheckNesting);
-    return yield* call<OutgoingMigration>((done) => outgoing.open(openDevices, done));
+    return yield* call<OutgoingMigration>((done) => outgoing.open(openDeviceMigration, done));
   }
 }

@@ -12,7 +12,7 @@ import type {
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
 import type { DomainQemu } from '../../../ports/libvirt/host.ts';
-import type { DeviceCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
+import type { DeviceStateCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { Carrier, CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import type { RamRegion } from '../../../ports/vmm/ram.ts';
@@ -53,7 +53,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   readonly #runner: MachineRunner<DirectRequestTag, DirectInput, DirectEffect>;
   readonly #pendingRequests = new PendingRequests();
   #deviceMigration: OutgoingMigration | null = null;
-  #carrier: DeviceCarrier | null = null;
+  #carrier: DeviceStateCarrier | null = null;
   #onDisksDrained: (() => void) | null = null;
 
   /** Throws if the RAM cannot be tracked. `open` must follow. */
@@ -65,7 +65,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     const { ram, clock, process } = dependencies;
     const { name, pid } = process.reference;
     const offer = decodeQemuEndpoint(options.endpoint).memory;
-    const trackedRam = ram.track(pid);
+    const trackedRam = ram.trackWrites(pid);
     this.#dependencies = dependencies;
     this.#options = options;
     this.#region = trackedRam.region;
@@ -88,22 +88,22 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     this.#runner = new MachineRunner({ machine, process, clock, perform });
   }
 
-  open(openDevices: OpenDeviceMigration, done: Completion<OutgoingMigration>): void {
+  open(openDeviceMigration: OpenDeviceMigration, done: Completion<OutgoingMigration>): void {
     const openCarrier = (options: CarrierOptions): Carrier => {
-      this.#carrier = this.#dependencies.ram.openCarrier(options, () => {
+      this.#carrier = this.#dependencies.ram.openDeviceStateCarrier(options, () => {
         this.#runner.send({ type: 'paused' });
         this.#onDisksDrained?.();
       });
       return this.#carrier;
     };
-    openDevices(openCarrier, (outcome) => {
+    openDeviceMigration(openCarrier, (outcome) => {
       if (outcome.ok) this.#deviceMigration = outcome.value;
       else this.#close();
       done(outcome.ok ? succeeded(this) : outcome);
     });
   }
 
-  get #devices(): OutgoingMigration {
+  get #openedDeviceMigration(): OutgoingMigration {
     assert(this.#deviceMigration !== null, 'the migration is open');
     return this.#deviceMigration;
   }
@@ -126,7 +126,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   fence(done: Completion<void>): void {
-    this.#devices.fence(done);
+    this.#openedDeviceMigration.fence(done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
@@ -134,18 +134,18 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   writeReturn(bytes: Uint8Array): void {
-    this.#devices.writeReturn?.(bytes);
+    this.#openedDeviceMigration.writeReturn?.(bytes);
   }
 
   abort(done: Completion<void>): void {
     this.#close();
-    this.#devices.abort(done);
+    this.#openedDeviceMigration.abort(done);
   }
 
   destroySource(done: Completion<void>): void {
     this.#runner.send({ type: 'close' });
     this.#pageRounds.closeAndKill(
-      (killed) => this.#devices.destroySource(killed),
+      (killed) => this.#openedDeviceMigration.destroySource(killed),
       (outcome) => {
         this.#close();
         done(outcome);
@@ -155,7 +155,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   detach(): void {
     this.#close();
-    this.#devices.detach?.();
+    this.#openedDeviceMigration.detach?.();
   }
 
   #request<T>(input: DirectInput & { readonly type: Request }, done: Completion<T>): void {
@@ -179,11 +179,11 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     };
     switch (effect.type) {
       case 'perform':
-        return this.#devices.stopAndCopy(answer('perform'));
+        return this.#openedDeviceMigration.stopAndCopy(answer('perform'));
       case 'round':
         return this.round(answer('round'));
       case 'lastRound':
-        return this.#pageRounds.lastRound(this.#failIfRamTruncated(answer('lastRound')));
+        return this.#pageRounds.sendLastRound(this.#failIfRamTruncated(answer('lastRound')));
       case 'releaseDevices':
         return this.#carrier?.release();
       case 'throttle':

@@ -37,7 +37,7 @@ export function realDomainDiskHost(host: ImageHost): DomainDiskHost {
       }),
     reserved,
     disksOf: (pid) => realProcessDisks(pid, privateDirectoryOf(pid)),
-    contents: REAL_DISK_CONTENTS,
+    contents: REAL_READ_ONLY_FILE_COMPARER,
     checkTargets: (description, done) =>
       completeFromPromise(() => checkTargets(host.dataDir, description, [...reserved], true), done),
   };
@@ -50,7 +50,7 @@ function privateDirectoryOf(pid: number): string {
   return masterKeyPath === undefined ? QEMU_HOME : dirname(masterKeyPath);
 }
 
-const REAL_DISK_CONTENTS: ReadOnlyFileComparer = {
+const REAL_READ_ONLY_FILE_COMPARER: ReadOnlyFileComparer = {
   describe: ({ pid, blocks, parameters, declared }, done) =>
     completeFromPromise(async () => {
       const drives = parseDrives(blocks, '/');

@@ -120,8 +120,10 @@ export function writableImagesOf(
     if (isReadOnly) return [];
     const image = { drive: name, format, backingFiles };
     if (file !== null) return { ...image, file, isShared: isDeclaredShared(file, sharedPaths) };
-    const ceph = cephNameOf(element);
-    return ceph === null ? [] : { ...image, file: ceph, isShared: true, isUnreported: true };
+    const cephImageName = cephNameOf(element);
+    return cephImageName === null
+      ? []
+      : { ...image, file: cephImageName, isShared: true, isUnreported: true };
   });
 }
 
@@ -142,13 +144,13 @@ function drivesWithLibvirtNames(
   blocks: unknown,
   disks: readonly DomainDisk[],
 ): readonly DriveDefinition[] {
-  const unmatched = new Set(parseDrives(blocks, '/'));
+  const unmatchedDrives = new Set(parseDrives(blocks, '/'));
   return disks.flatMap(({ name, file }) => {
-    const drive = [...unmatched].find(
+    const drive = [...unmatchedDrives].find(
       ({ medium }) => medium !== null && imageFile(medium.file) === file,
     );
     if (drive === undefined) return [];
-    unmatched.delete(drive);
+    unmatchedDrives.delete(drive);
     return { ...drive, name };
   });
 }
@@ -160,7 +162,7 @@ function restrictFilesToXml(
   declared: readonly string[],
 ): DiskParameters {
   const domainDiskFiles = new Set(diskFilesOf(domain));
-  const unlisted = declared.filter(
+  const unlistedFiles = declared.filter(
     (file) => ![...copied, ...shared].some((disk) => disk.file === file),
   );
   return {
@@ -168,6 +170,6 @@ function restrictFilesToXml(
       ...disk,
       bases: disk.bases.filter(({ file }) => domainDiskFiles.has(file)),
     })),
-    shared: [...shared, ...unlisted.map((file) => ({ file, inode: null }))],
+    shared: [...shared, ...unlistedFiles.map((file) => ({ file, inode: null }))],
   };
 }

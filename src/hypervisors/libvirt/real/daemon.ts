@@ -32,7 +32,7 @@ import {
 
 export const REMOTE_RPC_PROGRAM = 0x20008086;
 const QEMU_RPC_PROGRAM = 0x20008087;
-const QEMU_MONITOR_COMMAND = 1;
+const QEMU_MONITOR_PROCEDURE = 1;
 const PROCEDURES = {
   open: 1,
   close: 2,
@@ -284,7 +284,7 @@ function qmpCall(id: DomainId, execute: string, args: unknown): RpcCall<unknown>
   };
   return {
     program: QEMU_RPC_PROGRAM,
-    procedure: QEMU_MONITOR_COMMAND,
+    procedure: QEMU_MONITOR_PROCEDURE,
     args: [domain(id), command, NO_FLAGS],
     read,
   };

@@ -38,7 +38,12 @@ export function listDomainDiskFiles(
       const parsed = outcomeOf(() => parseXml(text));
       if (!parsed.ok) return [];
       const domain = find(parsed.value, 'domain') ?? parsed.value;
-      const located = withVolumeLocations(domain, (volume) => locateInPool(volume, pools));
-      return diskFilesOf(located).map((file) => ({ vm: textAt(domain, 'name') ?? '', file }));
+      const domainWithVolumePaths = withVolumeLocations(domain, (volume) =>
+        locateInPool(volume, pools),
+      );
+      return diskFilesOf(domainWithVolumePaths).map((file) => ({
+        vm: textAt(domain, 'name') ?? '',
+        file,
+      }));
     });
 }

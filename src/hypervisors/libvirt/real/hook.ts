@@ -18,7 +18,7 @@ import {
   QUESTIONS_PIPE_NAME,
   renderHookScript,
 } from './hook-program.ts';
-import { daemonPids, isInstalled, libvirtRootOf } from './installation.ts';
+import { daemonPids, isLibvirtInstalled, libvirtRootOf } from './installation.ts';
 
 type HookQuestionHandler = (question: DomainStartQuery, done: Completion<void>) => void;
 
@@ -53,16 +53,17 @@ export class RealHook implements DomainHook, HookState {
     this.#guardedUuidsFile = guardedUuidsFileOf(dataDir);
   }
 
-  guarded(): readonly string[] {
+  guardedUuids(): readonly string[] {
     return parseGuardedUuids(
-      readTextIfPresent(this.#isOurs() ? this.#hookFile : this.#guardedUuidsFile),
+      readTextIfPresent(this.#isInstalledByThisAgent() ? this.#hookFile : this.#guardedUuidsFile),
     );
   }
 
   guard(uuids: readonly string[], done: Completion<void>): void {
     completeFromPromise(async () => {
       try {
-        if (isInstalled(this.#socket) || this.#isOurs()) await this.#install(uuids);
+        if (isLibvirtInstalled(this.#socket) || this.#isInstalledByThisAgent())
+          await this.#install(uuids);
         this.problem = null;
       } catch (cause) {
         const what = `cannot install libvirt's hook ${this.#hookFile}: ${(cause as Error).message}`;
@@ -84,8 +85,8 @@ export class RealHook implements DomainHook, HookState {
 
   serve(answer: HookQuestionHandler): () => void {
     this.#questionHandler = answer;
-    const uuids = this.guarded();
-    if (uuids.length > 0 || this.#isOurs()) this.guard(uuids, () => {});
+    const uuids = this.guardedUuids();
+    if (uuids.length > 0 || this.#isInstalledByThisAgent()) this.guard(uuids, () => {});
     return () => {
       this.#questionHandler = null;
       this.#questionPipe?.destroy();
@@ -93,14 +94,14 @@ export class RealHook implements DomainHook, HookState {
   }
 
   /** Another agent on this machine may have installed the hook, with its own pipes. */
-  #isOurs(): boolean {
+  #isInstalledByThisAgent(): boolean {
     const program = readTextIfPresent(this.#hookFile);
     return program.includes(`pipes='${this.#pipeDirectory.replaceAll("'", "'\\''")}'\n`);
   }
 
   async #install(uuids: readonly string[]): Promise<void> {
     fs.mkdirSync(this.#pipeDirectory, { recursive: true, mode: 0o700 });
-    this.#listen();
+    this.#listenForQuestions();
     // libvirt ignores a hook that is not executable.
     const mode = fs.statSync(this.#hookFile, { throwIfNoEntry: false })?.mode ?? 0;
     const installedProgram = mode & S_IXUSR ? readTextIfPresent(this.#hookFile) : '';
@@ -122,7 +123,7 @@ export class RealHook implements DomainHook, HookState {
     // The file makes up for a crash between the first installation and the reload.
     if (fs.existsSync(reloadMarkerFile)) return;
     if (daemonPids(this.#socket).length > 0)
-      await Promise.race([this.#reload(), rejectAfterDaemonTimeout()]);
+      await Promise.race([this.#reloadDaemon(), rejectAfterDaemonTimeout()]);
     fs.writeFileSync(reloadMarkerFile, '');
   }
 
@@ -142,7 +143,7 @@ export class RealHook implements DomainHook, HookState {
    * libvirt looks for hooks only when it starts or reloads. A daemon that is still starting ignores
    * the signal, so this first waits until it answers.
    */
-  #reload(): Promise<void> {
+  #reloadDaemon(): Promise<void> {
     this.#pendingReload ??= toPromise<LibvirtConnection>((done) => this.#daemon.connect(done))
       .then((connection) => {
         connection.close();
@@ -154,17 +155,17 @@ export class RealHook implements DomainHook, HookState {
     return this.#pendingReload;
   }
 
-  #listen(): void {
+  #listenForQuestions(): void {
     if (this.#questionPipe !== null || this.#questionHandler === null) return;
     const path = join(this.#pipeDirectory, QUESTIONS_PIPE_NAME);
     if (!fs.existsSync(path)) execFileSync('mkfifo', ['-m', '600', path]);
     // Opened for writing too, so that the pipe does not end with each hook.
     const fd = fs.openSync(path, O_RDWR | O_NONBLOCK);
     this.#questionPipe = new Socket({ fd, writable: false }).unref();
-    createInterface({ input: this.#questionPipe }).on('line', (line) => this.#onLine(line));
+    createInterface({ input: this.#questionPipe }).on('line', (line) => this.#onQuestionLine(line));
   }
 
-  #onLine(line: string): void {
+  #onQuestionLine(line: string): void {
     const [, pid, uuid = '', migration, name = ''] = /^(\d+) (\S+) (\S+) (.*)$/s.exec(line) ?? [];
     if (pid === undefined) return;
     let fd: number;

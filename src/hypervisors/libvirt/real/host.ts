@@ -23,7 +23,7 @@ import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { findKeepers, keeperLabel } from './keeper.ts';
-import { realFindUnmet } from './needs.ts';
+import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { findQemu } from './running-domains.ts';
@@ -58,7 +58,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     streams: realStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
-    findUnmetNeeds: realFindUnmet(socket),
+    findUnmetNeeds: realFindUnmetNeeds(socket),
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
     watchStart: (name, onProgress) => {

@@ -27,7 +27,7 @@ export function hasSocket(socket: string): boolean {
 }
 
 /** A libvirt that is stopped still starts its domains at the next boot. */
-export function isInstalled(socket: string): boolean {
+export function isLibvirtInstalled(socket: string): boolean {
   const configuration = `${libvirtRootOf(socket)}/etc/libvirt/qemu`;
   return hasSocket(socket) || existsSync(configuration) || existsSync(`${configuration}.conf`);
 }

@@ -2,7 +2,7 @@
 
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
-import { writtenFiles } from '../../../protocols/libvirt/definition.ts';
+import { writableFilesOfSpec } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { pathExists } from '../../failed-reads.ts';
@@ -24,7 +24,7 @@ export function realLocalLibvirt(
   }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
   driver: Omit<
     LocalLibvirtDependencies,
-    'isPresent' | 'isSaved' | 'wasActive' | 'checkFiles' | 'activeDomains'
+    'isPresent' | 'isSaved' | 'wasActiveAtDaemonStop' | 'checkFiles' | 'activeDomains'
   >,
 ): LocalLibvirt {
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
@@ -33,15 +33,19 @@ export function realLocalLibvirt(
     isPresent: () => hasLibvirt(libvirt),
     isSaved: (name) =>
       pathExists(`${libvirtRootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
-    wasActive: (name) => pathExists(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`),
+    wasActiveAtDaemonStop: (name) =>
+      pathExists(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`),
     activeDomains: (paths, done) => completeFromPromise(() => activeDomains(socket, paths), done),
     overlays: new RealOverlaySearch(),
     checkFiles: (name, spec, done) =>
       completeFromPromise(async () => {
-        refuseStaleDisks(ImageRecords.strict(dataDir).checked(name), parseXml(spec.xml));
+        refuseStaleDisks(
+          ImageRecords.forStaleImageChecks(dataDir).checked(name),
+          parseXml(spec.xml),
+        );
         await refuseUnknownOverlays(
           name,
-          writtenFiles(spec),
+          writableFilesOfSpec(spec),
           spec.unusedOverlays,
           spec.sharedDisks,
         );

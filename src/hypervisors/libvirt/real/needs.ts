@@ -17,31 +17,34 @@ import { hookFileOf } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { LibvirtResources } from './resources.ts';
 
-export function realFindUnmet(socket: string): FindUnmetNeeds {
+export function realFindUnmetNeeds(socket: string): FindUnmetNeeds {
   return (needs, done) =>
     completeFromPromise(async () => {
       const libvirt = await toPromise<LibvirtResources>((opened) =>
         openChannel(socket, (channel) => new LibvirtResources(channel), opened),
       );
-      return findUnmet(needs, libvirt, socket).finally(() => libvirt.close());
+      return findAllUnmetNeeds(needs, libvirt, socket).finally(() => libvirt.close());
     }, done);
 }
 
-async function findUnmet(
+async function findAllUnmetNeeds(
   needs: readonly Need[],
   libvirt: LibvirtResources,
   socket: string,
 ): Promise<readonly UnmetNeed[]> {
   const libvirtNeeds = needs.filter((need): need is LibvirtNeed => !isHostNeed(need));
-  const unmet = await findUnmetNeeds(libvirtNeeds, (need) => libvirt.find(need));
+  const unmetLibvirtNeeds = await findUnmetNeeds(libvirtNeeds, (need) => libvirt.find(need));
   // A libvirt in a container has other files and interfaces than the agent.
-  if (libvirtRootOf(socket) !== '') return unmet;
+  if (libvirtRootOf(socket) !== '') return unmetLibvirtNeeds;
   const unmetHostNeeds = await findUnmetHostNeeds([
     ...(await resolveQemuWriterIds(needs.filter(isHostNeed), libvirt)),
     ...libvirt.bridgeNeeds,
   ]);
-  const isUncertain = unmetHostNeeds.length > 0 && (await hasOtherQemuHook(socket));
-  return [...unmet, ...unmetHostNeeds.map((each) => ({ ...each, isUncertain }))];
+  const mayHookMeetNeeds = unmetHostNeeds.length > 0 && (await hasOtherQemuHook(socket));
+  return [
+    ...unmetLibvirtNeeds,
+    ...unmetHostNeeds.map((each) => ({ ...each, isUncertain: mayHookMeetNeeds })),
+  ];
 }
 
 async function resolveQemuWriterIds(
@@ -55,7 +58,9 @@ async function resolveQemuWriterIds(
     readTextOrEmpty('/etc/libvirt/qemu.conf'),
   );
   const writer =
-    isDynamicOwnershipOff && needs.some(isWrittenByQemu) ? await libvirt.qemuIds() : undefined;
+    isDynamicOwnershipOff && needs.some(isWrittenByQemu)
+      ? await libvirt.qemuUidAndGid()
+      : undefined;
   return needs.map((need) => (isWrittenByQemu(need) ? { ...need, writer } : need));
 }
 

@@ -83,11 +83,11 @@ export class RealOverlaySearch implements OverlaySearch {
   async #overlaysOn(disks: readonly string[]): Promise<readonly DomainOverlay[]> {
     const found: DomainOverlay[] = [];
     for (const disk of disks)
-      found.push(...(await findOverlaysOf(disk, (path) => this.#list(path))));
+      found.push(...(await findOverlaysOf(disk, (path) => this.#listOverlaysCached(path))));
     return found.sort((a, b) => b.modifiedMs - a.modifiedMs).slice(0, OVERLAYS_MAX);
   }
 
-  async #list(directory: string): Promise<BackingFileByOverlay> {
+  async #listOverlaysCached(directory: string): Promise<BackingFileByOverlay> {
     if (performance.now() - this.#listingsClearedAtMs > LISTING_CACHE_TTL_MS) {
       this.#listingsByDirectory.clear();
       this.#listingsClearedAtMs = performance.now();
@@ -96,9 +96,9 @@ export class RealOverlaySearch implements OverlaySearch {
     const known = this.#listingsByDirectory.get(directory);
     if (known?.modifiedMs === modifiedMs) return known.images;
     // An image that was just created may have no header yet.
-    const isSettled = Math.abs(Date.now() - modifiedMs) > IMAGE_CREATION_GRACE_MS;
+    const isListingCacheable = Math.abs(Date.now() - modifiedMs) > IMAGE_CREATION_GRACE_MS;
     const images = await listOverlays(directory);
-    if (isSettled) this.#listingsByDirectory.set(directory, { modifiedMs, images });
+    if (isListingCacheable) this.#listingsByDirectory.set(directory, { modifiedMs, images });
     return images;
   }
 }

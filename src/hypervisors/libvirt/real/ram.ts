@@ -3,7 +3,7 @@
 import { chmodSync, chownSync, statfsSync } from 'node:fs';
 import { basename } from 'node:path';
 import { openDeviceGate } from '../../../native.ts';
-import type { DeviceCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
+import type { DeviceStateCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
@@ -45,7 +45,7 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
       const layout = ramFilesOutcome.value.map(({ id, sizeBytes }) => `${id}=${sizeBytes}`).join();
       return { layout, sizeBytes: totalSizeBytes(ramFilesOutcome.value) };
     },
-    findDirectObstacle(process, done) {
+    findDirectPathObstacle(process, done) {
       const ask = <T>(command: string, args = {}): Promise<T> =>
         toPromise<unknown>((answered) => process.execute(command, args, answered)) as Promise<T>;
       const { pid } = process.reference;
@@ -58,14 +58,14 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
         );
       }, done);
     },
-    track: (pid) => trackRam(pid, ramFiles(pid)),
+    trackWrites: (pid) => trackRam(pid, ramFiles(pid)),
     lastScanMs: estimateFinalScanMs,
     map(pid) {
       const files = ramFiles(pid);
       const isTouchedByQemu = (page: number): boolean => isPageTouchedBy(pid, files, page);
       return { ...destinationRam(files), isTouchedByQemu };
     },
-    openCarrier,
+    openDeviceStateCarrier,
     hasKsmMergedPages: (pid) => hasKsmMergedPages(pid, readTextOrEmpty),
     restrictRamFiles(pid) {
       // QEMU has its files open and never opens them again. Every other domain runs as the same user.
@@ -84,11 +84,11 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
 }
 
 function ramFiles(pid: number): readonly RamFile[] {
-  const named = sharedFiles(pid).flatMap((file) => {
+  const filesWithBackendId = sharedFiles(pid).flatMap((file) => {
     const id = RAM_FILE_NAME_PATTERN.exec(basename(linkTargetOf(file.path)))?.[1];
     return id === undefined ? [] : [{ ...file, id }];
   });
-  return named.sort(compareById);
+  return filesWithBackendId.sort(compareById);
 }
 
 async function unsuitableRamReason(
@@ -114,16 +114,16 @@ async function unsuitableRamReason(
     : null;
 }
 
-function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarrier {
+function openDeviceStateCarrier(options: CarrierOptions, onPaused: () => void): DeviceStateCarrier {
   const { listenPath } = options;
   const onwardPath = `${listenPath}.c`;
   const onwardCarrier = passThroughCarrier({ ...options, listenPath: onwardPath }, setImmediate);
-  let isReleased = false;
+  let isGateOpen = false;
   const gate = attempt(() =>
     openDeviceGate({ listenPath, onwardPath }, ({ type, message }) => {
       if (type === 'paused') return onPaused();
       // Once the device state is on its way, libvirt reports how the migration ended.
-      if (!isReleased) options.onFailure(streamRelayError(message));
+      if (!isGateOpen) options.onFailure(streamRelayError(message));
     }),
   );
   if (!gate.ok) {
@@ -133,7 +133,7 @@ function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarri
   return {
     ...onwardCarrier,
     release() {
-      isReleased = true;
+      isGateOpen = true;
       gate.value.open();
     },
     close() {
@@ -151,6 +151,9 @@ function streamRelayError(why: string): DwcpError {
 
 /** Before Linux 5.19 there is no count for each process, so any merged page may be this QEMU's. */
 export function hasKsmMergedPages(pid: number, read: (path: string) => string): boolean {
-  const merged = read(`/proc/${pid}/ksm_merging_pages`) || read('/sys/kernel/mm/ksm/pages_sharing');
-  return Number(merged) > 0 || /^ksm_zero_pages [1-9]/m.test(read(`/proc/${pid}/ksm_stat`));
+  const mergedPageCountText =
+    read(`/proc/${pid}/ksm_merging_pages`) || read('/sys/kernel/mm/ksm/pages_sharing');
+  return (
+    Number(mergedPageCountText) > 0 || /^ksm_zero_pages [1-9]/m.test(read(`/proc/${pid}/ksm_stat`))
+  );
 }

@@ -1,7 +1,7 @@
 /** Asks libvirtd for the networks, pools, secrets and CPU that a domain needs. Changes nothing. */
 
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { HostNeed, LibvirtNeed, Platform } from '../../../ports/vmm/needs.ts';
+import type { DomainPlatform, HostNeed, LibvirtNeed } from '../../../ports/vmm/needs.ts';
 import { attributeAt, findAll, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
@@ -54,7 +54,7 @@ export class LibvirtResources {
   }
 
   /** The ids with which libvirt runs QEMU, as `UID:GID`. */
-  async qemuIds(): Promise<string | undefined> {
+  async qemuUidAndGid(): Promise<string | undefined> {
     const model = await this.#securityModel('dac');
     return model && textAt(model, 'baselabel')?.replaceAll('+', '');
   }
@@ -72,12 +72,12 @@ export class LibvirtResources {
     switch (need.kind) {
       case 'network':
       case 'pool': {
-        const handle = await this.#ask(need.kind, [text(need.name)]);
-        if (new XdrReader(await this.#ask(`${need.kind}IsActive`, [handle])).int() === 0)
+        const handle = await this.#callProcedure(need.kind, [text(need.name)]);
+        if (new XdrReader(await this.#callProcedure(`${need.kind}IsActive`, [handle])).int() === 0)
           return 'is not active';
         if (need.kind === 'pool') return null;
         const name = attributeAt(
-          await this.#xml('networkXml', [handle, NO_FLAGS]),
+          await this.#callForXml('networkXml', [handle, NO_FLAGS]),
           'bridge',
           'name',
         );
@@ -85,27 +85,37 @@ export class LibvirtResources {
         return null;
       }
       case 'filter':
-        await this.#ask('filter', [text(need.name)]);
+        await this.#callProcedure('filter', [text(need.name)]);
         return null;
       case 'secret': {
         const { name, usage } = need;
         const handle = await (usage === null
-          ? this.#ask('secretByUuid', [rawUuid(name)])
-          : this.#ask('secretByUsage', [int(SECRET_USAGE_CODES[usage] ?? 0), text(name)]));
+          ? this.#callProcedure('secretByUuid', [rawUuid(name)])
+          : this.#callProcedure('secretByUsage', [
+              int(SECRET_USAGE_CODES[usage] ?? 0),
+              text(name),
+            ]));
         // Only reading a secret tells whether it has a value.
         (
-          await this.#ask('secretValue', [handle, NO_FLAGS], [LIBVIRT_ERROR_CODES.privateSecret])
+          await this.#callProcedure(
+            'secretValue',
+            [handle, NO_FLAGS],
+            [LIBVIRT_ERROR_CODES.privateSecret],
+          )
         ).fill(0);
         return null;
       }
       case 'securityModel':
         return (await this.#securityModel(need.name)) ? null : 'is not enabled';
       case 'machine':
-        await this.#ask('domainCapabilities', [...encodePlatform(need.platform), NO_FLAGS]);
+        await this.#callProcedure('domainCapabilities', [
+          ...encodePlatform(need.platform),
+          NO_FLAGS,
+        ]);
         return null;
       case 'cpu': {
         const args = [...encodePlatform(need.platform), text(need.xml), FAIL_IF_INCOMPATIBLE];
-        await this.#ask('compareCpu', args, [
+        await this.#callProcedure('compareCpu', args, [
           LIBVIRT_ERROR_CODES.noSupport,
           LIBVIRT_ERROR_CODES.unsupportedOperation,
         ]);
@@ -115,15 +125,15 @@ export class LibvirtResources {
   }
 
   async #securityModel(name: string): Promise<XmlElement | undefined> {
-    const models = findAll(await this.#xml('capabilities', []), 'host/secmodel');
+    const models = findAll(await this.#callForXml('capabilities', []), 'host/secmodel');
     return models.find((model) => textAt(model, 'model') === name);
   }
 
-  async #xml(name: keyof typeof PROCEDURES, args: readonly Buffer[]): Promise<XmlElement> {
-    return parseXml(new XdrReader(await this.#ask(name, args)).text());
+  async #callForXml(name: keyof typeof PROCEDURES, args: readonly Buffer[]): Promise<XmlElement> {
+    return parseXml(new XdrReader(await this.#callProcedure(name, args)).text());
   }
 
-  #ask(
+  #callProcedure(
     name: keyof typeof PROCEDURES,
     args: readonly Buffer[],
     ignoredErrorCodes: readonly number[] = [],
@@ -143,7 +153,7 @@ export class LibvirtResources {
   }
 }
 
-function encodePlatform(platform: Platform): readonly Buffer[] {
+function encodePlatform(platform: DomainPlatform): readonly Buffer[] {
   return platform.map((part) => optional(part === null ? null : text(part)));
 }
 

@@ -114,13 +114,15 @@ export class RpcChannel {
     while (this.#closeReason === null) {
       this.#neededBytes = rest.length < 4 ? HEADER_BYTES : rest.readUInt32BE();
       if (this.#neededBytes < HEADER_BYTES || this.#neededBytes > MESSAGE_BYTES_MAX) {
-        this.#giveUp(malformedMessageError(`a message of ${this.#neededBytes} bytes`));
+        this.#closeOnProtocolError(
+          malformedMessageError(`a message of ${this.#neededBytes} bytes`),
+        );
       } else if (rest.length >= this.#neededBytes) {
         const message = new XdrReader(rest.subarray(4, this.#neededBytes));
         rest = rest.subarray(this.#neededBytes);
         const deferredCallback = outcomeOf(() => this.#read(message));
         if (deferredCallback.ok) deferredCallback.value?.();
-        else this.#giveUp(deferredCallback.error);
+        else this.#closeOnProtocolError(deferredCallback.error);
       } else break;
     }
     if (rest.length < 4) this.#neededBytes = 4;
@@ -129,7 +131,7 @@ export class RpcChannel {
   }
 
   /** After bytes that make no sense, nobody knows which of the pending calls have run. */
-  #giveUp({ message, hint }: DwcpError): void {
+  #closeOnProtocolError({ message, hint }: DwcpError): void {
     this.#end(new DwcpError('ERR_DWCP_CLOSED', message, { hint: hint ?? '' }), true);
   }
 

@@ -75,8 +75,10 @@ async function readActiveDomains(socket: string): Promise<readonly ActiveDomain[
     if (!domain) continue;
     const [name = '', uuid = ''] = [textAt(domain, 'name'), textAt(domain, 'uuid')];
     if (findQemu(socket, name) === null) continue;
-    const located = withVolumeLocations(domain, (volume) => locateInPool(volume, pools));
-    domains.push({ name, uuid, disks: writableDisksOf(located) });
+    const domainWithLocations = withVolumeLocations(domain, (volume) =>
+      locateInPool(volume, pools),
+    );
+    domains.push({ name, uuid, disks: writableDisksOf(domainWithLocations) });
   }
   return domains;
 }
@@ -87,7 +89,7 @@ async function withDisksAliasedTo(
 ): Promise<readonly ActiveDomain[]> {
   const pathsByInodeKey = new Map<string, string>();
   for (const path of paths) pathsByInodeKey.set(await inodeKeyOf(path), path);
-  const renamed: ActiveDomain[] = [];
+  const aliasedDomains: ActiveDomain[] = [];
   for (const domain of domains) {
     const disks: WritableDisk[] = [];
     for (const disk of domain.disks)
@@ -95,9 +97,9 @@ async function withDisksAliasedTo(
         ...disk,
         location: pathsByInodeKey.get(await inodeKeyOf(disk.location)) ?? disk.location,
       });
-    renamed.push({ ...domain, disks });
+    aliasedDomains.push({ ...domain, disks });
   }
-  return renamed;
+  return aliasedDomains;
 }
 
 /** The same for every name of a file or device. */

@@ -15,7 +15,7 @@ const PROCEDURES_BY_KIND = {
   snapshot: { list: 274, xml: 186, create: 185, remove: 193, topological: 1 << 10 },
   checkpoint: { list: 413, xml: 412, create: 411, remove: 417, topological: 1 << 1 },
 } as const;
-const IS_CURRENT_PROCEDURE = 271;
+const SNAPSHOT_IS_CURRENT_PROCEDURE = 271;
 const FLAGS = { secrets: 1, redefine: 1, current: 2, metadataOnly: 2 } as const;
 
 type SnapshotCalls = Pick<
@@ -42,7 +42,11 @@ export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCal
         const xml = await ask(calls.xml, [...handle, int(FLAGS.secrets)], (reply) => reply.text());
         const isCurrent =
           kind === 'snapshot' &&
-          (await ask(IS_CURRENT_PROCEDURE, [...handle, int(0)], (reply) => reply.int() !== 0));
+          (await ask(
+            SNAPSHOT_IS_CURRENT_PROCEDURE,
+            [...handle, int(0)],
+            (reply) => reply.int() !== 0,
+          ));
         snapshots.push({ kind, name, xml, isCurrent });
       }
     }

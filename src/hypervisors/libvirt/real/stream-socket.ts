@@ -34,7 +34,7 @@ export function newStreamSocket(runDirectory: string, domain: string): StreamSoc
   const directory = uniqueDirectoryPath(parent);
   withOwnDirectory(parent, (descriptorPath) => {
     chmodSync(descriptorPath, 0o711);
-    for (const name of readdirSync(descriptorPath).filter(isOfDeadAgent))
+    for (const name of readdirSync(descriptorPath).filter(isDeadAgentDirectory))
       rmSync(join(descriptorPath, name), { recursive: true, force: true });
     mkdirSync(join(descriptorPath, basename(directory)));
     chmodSync(join(descriptorPath, basename(directory)), 0o1733);
@@ -70,7 +70,7 @@ function withOwnDirectory(path: string, use: (descriptorPath: string) => void): 
   }
 }
 
-function isOfDeadAgent(name: string): boolean {
+function isDeadAgentDirectory(name: string): boolean {
   return readStartTicks(Number.parseInt(name, PID_RADIX)) === null;
 }
 

@@ -16,7 +16,7 @@ export function realStreams(runDirectory: string): DomainStreams {
     openDigests: (vm, key, done) =>
       completeFromPromise(() => openSourceDigests(vm, monitorOf(vm), key), done),
     openFeeder: (options, pid) => new QemuFeeder(options, () => pid),
-    openArrivedDigests: (pid, { description: { memoryBytes }, digestKey }) =>
+    openDestinationDigests: (pid, { description: { memoryBytes }, digestKey }) =>
       openRamDigests({ pid, memoryBytes }, digestKey),
   };
 }

@@ -37,8 +37,12 @@ export function domain({ name, uuid }: DomainId): Buffer {
 
 export function parameters(values: Readonly<Record<string, string>>): Buffer {
   const pairs = Object.entries(values);
-  const typed = pairs.flatMap(([key, value]) => [text(key), int(TYPED_PARAM_STRING), text(value)]);
-  return Buffer.concat([int(pairs.length), ...typed]);
+  const encodedParameters = pairs.flatMap(([key, value]) => [
+    text(key),
+    int(TYPED_PARAM_STRING),
+    text(value),
+  ]);
+  return Buffer.concat([int(pairs.length), ...encodedParameters]);
 }
 
 export function malformedMessageError(what: string): DwcpError {

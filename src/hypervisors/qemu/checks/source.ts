@@ -21,7 +21,7 @@ import { checkTapsUnchanged } from '../network/changes.ts';
 import { checkRelativeDiskPaths, refuseRunningBlockJobs } from '../preflight.ts';
 import { checkDisks } from './disks.ts';
 
-export interface CheckedSource {
+export interface SourceVmToCheck {
   /** A snapshot, which repeats its answers. */
   readonly qmp: QmpClient;
   readonly reference: GuestReference;
@@ -39,7 +39,7 @@ export interface CheckedSource {
  * Throws if the VM cannot migrate from this host. Both a real migration and a dry run (`--check`)
  * call it, so every problem that the source can foresee should be checked here.
  */
-export async function checkSource(vm: CheckedSource, options: PreflightOptions): Promise<void> {
+export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions): Promise<void> {
   const { verify, disks = [], launchJson = '{}' } = options;
   const { qmp, runDirectory } = vm;
   const { name, pid } = vm.reference;
@@ -54,14 +54,19 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   refuseContainerizedQemu(name, pid, runDirectory);
   if (verify !== 'off' && !vm.isDirect) await checkRamIsVerifiable(vm, options);
   const { copied, shared } = readDiskParameters({ disks, launch });
-  const accountedFiles = [...copied, ...shared].map(({ file }) => file);
-  checkDisks(drives, new Set([...vm.sharedDisks, ...accountedFiles]), pid, parseLostFiles(launch));
+  const copiedAndSharedFiles = [...copied, ...shared].map(({ file }) => file);
+  checkDisks(
+    drives,
+    new Set([...vm.sharedDisks, ...copiedAndSharedFiles]),
+    pid,
+    parseLostFiles(launch),
+  );
   await checkRelativeDiskPaths(qmp, pid);
   await refuseRunningBlockJobs(qmp);
   if (options.isRepeat) await checkTapsUnchanged(name, launch, pid);
 }
 
-async function checkRamIsVerifiable(vm: CheckedSource, options: PreflightOptions): Promise<void> {
+async function checkRamIsVerifiable(vm: SourceVmToCheck, options: PreflightOptions): Promise<void> {
   // With post-copy allowed the stream passes unparsed, and NUMA nodes cannot be told apart in it.
   const numaBlocks = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
   if (numaBlocks.length === 0) await checkRamIsReadable(vm.reference.pid, vm.memoryBytes);

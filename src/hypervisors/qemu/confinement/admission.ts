@@ -91,15 +91,15 @@ async function checkSameIdAndName(
   vm: string,
   database: GetentDatabase,
   wanted: NamedId,
-  localAccount: NamedId,
+  localEntry: NamedId,
 ): Promise<void> {
-  if (isSameIdAndName(wanted, localAccount)) return;
+  if (isSameIdAndName(wanted, localEntry)) return;
   const kind = database === 'passwd' ? 'user' : 'group';
   const what = `"${vm}" runs with ${kind} ${formatNamedId(wanted)}, but on this host`;
   const renumberHint = `Give the ${kind} the same name and number on both hosts, or restart the VM with one that has.`;
-  if (localAccount.name !== null)
+  if (localEntry.name !== null)
     throw incompatibleAccountError(
-      `${what} ${localAccount.id} is the ${kind} ${localAccount.name}`,
+      `${what} ${localEntry.id} is the ${kind} ${localEntry.name}`,
       renumberHint,
     );
   const [sameNameEntry] = await lookUpEntries(database, [wanted.name ?? wanted.id]);

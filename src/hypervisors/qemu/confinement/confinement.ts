@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
+import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { commandLine, linkTargetOf } from '../../vmm/find-process.ts';
 import {
   type Account,
@@ -94,16 +94,24 @@ export function asConfinement(value: unknown): Confinement {
 }
 
 /** An older destination would ignore the confinement, and run QEMU as its agent's user. */
-export function expectConfinement(confinement: Confinement, warnings: WarningCollector): void {
+export function expectConfinementSupport(
+  confinement: Confinement,
+  warnings: WarningCollector,
+): void {
   const { account, isAgentsAccount, root, deniesResourceControl } = confinement;
   if (account !== null && !isAgentsAccount) {
-    warnings.expect('confinement', `its user ${formatNamedId(account.user)}`, 'refuse');
+    warnings.expectDestinationSupport(
+      'confinement',
+      `its user ${formatNamedId(account.user)}`,
+      'refuse',
+    );
   }
-  if (root !== null) warnings.expect('confinement', 'its chroot', 'refuse');
-  if (deniesResourceControl) warnings.expect('confinement', 'resourcecontrol=deny', 'warn');
+  if (root !== null) warnings.expectDestinationSupport('confinement', 'its chroot', 'refuse');
+  if (deniesResourceControl)
+    warnings.expectDestinationSupport('confinement', 'resourcecontrol=deny', 'warn');
   if (account !== null && isAgentsAccount) {
     const what = `its user ${formatNamedId(account.user)} unless both agents run as that user`;
-    warnings.expect('confinement', what, 'warn');
+    warnings.expectDestinationSupport('confinement', what, 'warn');
   }
 }
 
@@ -131,7 +139,7 @@ function parseRequestedConfinement(
     options
       .flatMap(({ name, value }) => {
         if (name === legacyOption) return value ?? [];
-        return name === option ? (Settings.read(value ?? '', 'enable').get(key) ?? []) : [];
+        return name === option ? (OptionSettings.read(value ?? '', 'enable').get(key) ?? []) : [];
       })
       .at(-1) ?? null;
   return {

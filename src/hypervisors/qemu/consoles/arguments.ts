@@ -1,5 +1,5 @@
 /** The TCP ports on which a QEMU command line offers VNC and SPICE. */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 
 export const VNC_BASE_PORT = 5900;
 
@@ -41,7 +41,7 @@ export function formatEndpoint({ host, port }: Endpoint): string {
 }
 
 function parseVncOption(value: string): ConsoleOption {
-  const settings = Settings.read(value, 'vnc');
+  const settings = OptionSettings.read(value, 'vnc');
   const display = settings.isOn('reverse') ? null : parseEndpoint(settings.get('vnc'));
   const main = display && { ...display, port: VNC_BASE_PORT + display.port };
   const extra = websocketEndpointOf(settings, main);
@@ -70,7 +70,7 @@ function parseVncOption(value: string): ConsoleOption {
   };
 }
 
-function websocketEndpointOf(settings: Settings, main: Endpoint | null): Endpoint | null {
+function websocketEndpointOf(settings: OptionSettings, main: Endpoint | null): Endpoint | null {
   const value = settings.get('websocket');
   // By default, a display's websocket is 200 below its port.
   if (settings.isOn('websocket') || value === '') return main && { ...main, port: main.port - 200 };
@@ -80,7 +80,7 @@ function websocketEndpointOf(settings: Settings, main: Endpoint | null): Endpoin
 
 function parseSpiceOption(value: string): ConsoleOption {
   // This option has no implied first key, so a leading bare word is a flag.
-  const settings = Settings.read(`_,${value}`, '_').with({ _: null });
+  const settings = OptionSettings.read(`_,${value}`, '_').with({ _: null });
   const host = settings.get('addr') ?? '';
   const portKeys = ['port', 'tls-port'].filter((key) => Number(settings.get(key)) > 0);
   const [main = null, extra = null] = portKeys.map((key) => ({
@@ -107,8 +107,11 @@ function parseSpiceOption(value: string): ConsoleOption {
   };
 }
 
-function passwordSourceOf(isGiven: boolean, isRequired: boolean): ConsoleOption['passwordSource'] {
-  if (isGiven) return 'command line';
+function passwordSourceOf(
+  isOnCommandLine: boolean,
+  isRequired: boolean,
+): ConsoleOption['passwordSource'] {
+  if (isOnCommandLine) return 'command line';
   return isRequired ? 'monitor' : null;
 }
 

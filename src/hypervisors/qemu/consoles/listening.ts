@@ -86,7 +86,7 @@ function readVncDisplays(qmp: QmpClient): Promise<readonly VncDisplay[]> {
 }
 
 function listeningEndpointOf(
-  configuredConsole: Endpoint | null,
+  configuredEndpoint: Endpoint | null,
   all: readonly VncListener[],
   isWebsocket: boolean,
 ): Endpoint | null {
@@ -95,10 +95,10 @@ function listeningEndpointOf(
   if (first === undefined) return null;
   // These two names stand for an address of each family, so they are kept while they still apply.
   const isAsConfigured =
-    (configuredConsole?.host === '' && isWildcard(first.host)) ||
-    (configuredConsole?.host === 'localhost' && isLoopback(first.host));
+    (configuredEndpoint?.host === '' && isWildcard(first.host)) ||
+    (configuredEndpoint?.host === 'localhost' && isLoopback(first.host));
   return {
-    host: isAsConfigured ? configuredConsole.host : first.host,
+    host: isAsConfigured ? configuredEndpoint.host : first.host,
     port: Number(first.service),
   };
 }

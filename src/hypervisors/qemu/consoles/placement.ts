@@ -77,7 +77,10 @@ class ConsolePlacement {
 
   async #placeEndpoint(what: string, requestedEndpoint: Endpoint): Promise<Endpoint> {
     const host = await localListenAddressFor(requestedEndpoint.host);
-    const freeEndpoint = { host, port: await this.#freePort(what, host, requestedEndpoint.port) };
+    const freeEndpoint = {
+      host,
+      port: await this.#reserveFreePort(what, host, requestedEndpoint.port),
+    };
     const display =
       what === 'VNC console' ? ` (display :${freeEndpoint.port - VNC_BASE_PORT})` : '';
     const addressText = host === '' ? `port ${freeEndpoint.port}` : formatEndpoint(freeEndpoint);
@@ -98,7 +101,7 @@ class ConsolePlacement {
       : freeEndpoint;
   }
 
-  async #freePort(what: string, host: string, first: number): Promise<number> {
+  async #reserveFreePort(what: string, host: string, first: number): Promise<number> {
     const last = Math.min(first + PORT_ATTEMPTS_MAX - 1, PORT_MAX);
     for (let port = first; port <= last; port += 1) {
       if (reservedPorts.has(port)) continue;

@@ -68,7 +68,7 @@ export async function readGuestCpu(qmp: QmpClient): Promise<GuestCpu | null> {
   const type = await getCpuProperty<string>('type');
   const model = /^(.+)-(?:x86_64|i386)-cpu$/.exec(type)?.[1];
   if (model === undefined) return null;
-  const [expansion, unavailable, usesHostPhysBits, bits, identity] = await Promise.all([
+  const [expansion, unavailableFeatures, usesHostPhysBits, bits, identity] = await Promise.all([
     qmp.ask<{ readonly model: { readonly props: CpuProperties } }>('query-cpu-model-expansion', {
       type: 'static',
       model: { name: model },
@@ -88,7 +88,7 @@ export async function readGuestCpu(qmp: QmpClient): Promise<GuestCpu | null> {
   return {
     model,
     type,
-    features: enabledFeatures(props).filter((feature) => !unavailable.includes(feature)),
+    features: enabledFeatures(props).filter((feature) => !unavailableFeatures.includes(feature)),
     identity: Object.fromEntries(identity),
     hostAddressBits: usesHostPhysBits ? bits : null,
   };

@@ -13,8 +13,12 @@ const ADDRESS_BITS_MIN = 32;
  * as a feature, `phys-bits=N`, which every host with at least N bits offers.
  */
 export function cpuNeeds(cpu: GuestCpu, accelerator: string): CpuNeeds {
-  const width = cpu.hostAddressBits === null ? [] : [physBitsFeature(cpu.hostAddressBits)];
-  return { kind: featureListKey(accelerator, cpu.model), features: [...cpu.features, ...width] };
+  const physBitsFeatures =
+    cpu.hostAddressBits === null ? [] : [physBitsFeature(cpu.hostAddressBits)];
+  return {
+    kind: featureListKey(accelerator, cpu.model),
+    features: [...cpu.features, ...physBitsFeatures],
+  };
 }
 
 /**

@@ -5,7 +5,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
+import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import type { GuestCpu } from './guest-cpu.ts';
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `destinationCpu`, lacks anything of the source's. */
@@ -16,7 +16,7 @@ export function refuseLesserCpu(vm: string, sourceCpu: GuestCpu, destinationCpu:
     const what = `the destination lacks CPU features that "${vm}" has: ${missing.join(', ')}`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint });
   }
-  if (spareAddressBits(sourceCpu, destinationCpu) >= 0) return;
+  if (extraDestinationAddressBits(sourceCpu, destinationCpu) >= 0) return;
   const what = `incompatible CPUs: "${vm}" has ${sourceCpu.hostAddressBits} physical address bits (phys-bits), and the destination's CPU has ${destinationCpu.hostAddressBits}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: `Choose another host, or restart the VM with host-phys-bits-limit=${destinationCpu.hostAddressBits} in its -cpu.`,
@@ -55,7 +55,7 @@ export function cpuMaskingArguments(
   const masks = subtractFeatures(destinationCpu.features, sourceCpu.features).map(
     (feature) => `-${feature}`,
   );
-  if (spareAddressBits(sourceCpu, destinationCpu) > 0) {
+  if (extraDestinationAddressBits(sourceCpu, destinationCpu) > 0) {
     masks.push(`host-phys-bits-limit=${sourceCpu.hostAddressBits}`);
   }
   // QEMU derives the family, model and stepping of `max` together, so set either all identity
@@ -64,16 +64,16 @@ export function cpuMaskingArguments(
   const isSame = keys.every((key) => sourceCpu.identity[key] === destinationCpu.identity[key]);
   // Set these properties with `-global`, because a CPU brand string may contain a comma, which
   // `-cpu` cannot escape.
-  const globals = (isSame ? [] : keys).map((property) => {
+  const identityGlobalOptions = (isSame ? [] : keys).map((property) => {
     const settings = { driver: destinationCpu.type, property, value: sourceCpu.identity[property] };
-    return { name: 'global', value: String(Settings.of(settings, false)) };
+    return { name: 'global', value: String(OptionSettings.of(settings, false)) };
   });
   const cpu =
     masks.length === 0 ? [] : [{ name: 'cpu', value: [configuredCpu, ...masks].join(',') }];
-  return writeCommandLine([...globals, ...cpu]);
+  return writeCommandLine([...identityGlobalOptions, ...cpu]);
 }
 
-function spareAddressBits(sourceCpu: GuestCpu, destinationCpu: GuestCpu): number {
+function extraDestinationAddressBits(sourceCpu: GuestCpu, destinationCpu: GuestCpu): number {
   if (sourceCpu.hostAddressBits === null || destinationCpu.hostAddressBits === null) return 0;
   return destinationCpu.hostAddressBits - sourceCpu.hostAddressBits;
 }

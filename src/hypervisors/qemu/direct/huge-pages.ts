@@ -1,6 +1,6 @@
 /** Transparent huge pages for a VM's RAM: how dwcp gets them, and which page size a running VM has. */
 import { fstatSync, readlinkSync, statfsSync, statSync } from 'node:fs';
-import { createRegion, createTransparentRegion, type NativeRegion } from '../../../native.ts';
+import { createRegion, createThpRegion, type NativeRegion } from '../../../native.ts';
 import { attempt } from '../../../util/steps.ts';
 import { commandLine, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { type MappedFile, PAGE_BYTES, sharedFiles } from '../../vmm/memory.ts';
@@ -21,7 +21,7 @@ export function suitsTransparentHugePages({ sizeBytes, hugePageBytes }: RamPart)
 export function createRamFile(part: RamPart): NativeRegion {
   const options = { name: RAM_FILE_NAME, ...part };
   const hugeRegion = suitsTransparentHugePages(part)
-    ? attempt(() => createTransparentRegion(options))
+    ? attempt(() => createThpRegion(options))
     : null;
   return hugeRegion?.ok ? hugeRegion.value : createRegion(options);
 }
@@ -29,7 +29,7 @@ export function createRamFile(part: RamPart): NativeRegion {
 /** Says why this process gets no tmpfs with huge pages. Null if it does. */
 export function hugeTmpfsProblem(): string | null {
   const regionOutcome = attempt(() =>
-    createTransparentRegion({ name: RAM_FILE_NAME, sizeBytes: HUGE_PAGE_BYTES }),
+    createThpRegion({ name: RAM_FILE_NAME, sizeBytes: HUGE_PAGE_BYTES }),
   );
   if (!regionOutcome.ok) return regionOutcome.error.message;
   const { blksize } = fstatSync(regionOutcome.value.fd);
@@ -38,7 +38,7 @@ export function hugeTmpfsProblem(): string | null {
 }
 
 /** The choice in a kernel setting such as `always [madvise] never`. Null if the kernel lacks it. */
-export function readSelectedValue(setting: string): string | null {
+export function parseSysfsChoice(setting: string): string | null {
   return /\[(\w+)\]/.exec(setting)?.[1] ?? null;
 }
 
@@ -53,10 +53,10 @@ export function hostPageBytes(pid: number): number {
   if (part !== undefined && part.hugePageBytes > 0) return part.hugePageBytes;
   const file = largest(sharedFiles(pid));
   if (file !== undefined && file.sizeBytes >= (part?.sizeBytes ?? 0)) return pageBytesOf(file);
-  const isInFile = args.some((arg) => arg.includes('mem-path'));
+  const isRamFileBacked = args.some((arg) => arg.includes('mem-path'));
   const isThpOff =
-    (readSelectedValue(readTextOrEmpty(THP_ENABLED_SETTING_PATH)) ?? 'never') === 'never';
-  return isInFile || isThpOff ? PAGE_BYTES : HUGE_PAGE_BYTES;
+    (parseSysfsChoice(readTextOrEmpty(THP_ENABLED_SETTING_PATH)) ?? 'never') === 'never';
+  return isRamFileBacked || isThpOff ? PAGE_BYTES : HUGE_PAGE_BYTES;
 }
 
 function pageBytesOf({ path, address }: MappedFile): number {
@@ -64,10 +64,10 @@ function pageBytesOf({ path, address }: MappedFile): number {
   if (type === HUGETLBFS_MAGIC) return bsize;
   if (type !== TMPFS_MAGIC || address % BigInt(HUGE_PAGE_BYTES) !== 0n) return PAGE_BYTES;
   // The block size of a file shows huge pages, except those that QEMU gets by asking with madvise.
-  const isAdvised =
+  const hasMadvisedHugePages =
     readlinkSync(path).startsWith('/memfd:') &&
-    readSelectedValue(readTextOrEmpty(THP_SHMEM_SETTING_PATH)) === 'advise';
-  return isAdvised ? HUGE_PAGE_BYTES : statSync(path).blksize;
+    parseSysfsChoice(readTextOrEmpty(THP_SHMEM_SETTING_PATH)) === 'advise';
+  return hasMadvisedHugePages ? HUGE_PAGE_BYTES : statSync(path).blksize;
 }
 
 function largest<T extends { readonly sizeBytes: number }>(all: readonly T[]): T | undefined {

@@ -9,8 +9,8 @@ import { DEFAULT_DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
 import { isAlive, type ProcessIdentity } from '../../process-control.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { compareById, type RamPath } from '../../vmm/direct/ram-files.ts';
@@ -79,7 +79,7 @@ export class OwnRam {
   }
 
   /** True when the RAM outlives QEMU, so that a restarted QEMU finds the same contents. */
-  get isKept(): boolean {
+  get outlivesQemu(): boolean {
     return this.#regions.length > 0;
   }
 
@@ -135,18 +135,18 @@ function rewriteMemoryBackends(
   const ram = new Set([...machine, ...modules]);
   const rewrittenOptions = options.map((option) => {
     if (!isMemoryBackend(option)) return option;
-    const settings = Settings.read(option.value ?? '', 'qom-type');
+    const settings = OptionSettings.read(option.value ?? '', 'qom-type');
     const id = settings.get('id') ?? '';
     const isReplaceable = ram.has(id) && mayReplaceBackend(settings, isDestination);
     const file = isReplaceable ? ramPartOf(settings) : null;
     if (file === null) return option;
     files.push({ ...file, id });
-    const aligned = settings.get('align') === null ? { align: alignmentOf(file) } : {};
+    const alignSetting = settings.get('align') === null ? { align: alignmentOf(file) } : {};
     const shared = settings.has('share') ? {} : { share: option.value?.startsWith('{') || 'on' };
     return {
       ...option,
       value: String(
-        settings.with({ ...inheritedFileSettings(files.length - 1), ...aligned, ...shared }),
+        settings.with({ ...inheritedFileSettings(files.length - 1), ...alignSetting, ...shared }),
       ),
     };
   });
@@ -154,7 +154,7 @@ function rewriteMemoryBackends(
   return files.length > 0 && files.length === count ? { options: rewrittenOptions, files } : null;
 }
 
-function mayReplaceBackend(settings: Settings, isDestination: boolean): boolean {
+function mayReplaceBackend(settings: OptionSettings, isDestination: boolean): boolean {
   const type = settings.get('qom-type');
   const isInherited = settings.get('mem-path')?.startsWith(FD_PATH_PREFIX) === true;
   const isFile = type === 'memory-backend-file' && (isDestination || isInherited);
@@ -190,18 +190,18 @@ function addDefaultSharedRam(
   directUnderKvm: boolean,
 ): SharedRamPlan | null {
   const machine = options.filter(({ name }) => name === 'machine' || name === 'M');
-  const machineSettings = machine.map(({ value }) => Settings.read(value ?? '', 'type'));
+  const machineSettings = machine.map(({ value }) => OptionSettings.read(value ?? '', 'type'));
   const type = machineSettings.findLast((each) => each.get('type') !== null)?.get('type') ?? 'pc';
   const isRamConfigured =
     options.some((option) => isMemoryBackend(option) || RAM_LAYOUT_OPTIONS.has(option.name)) ||
     machineSettings.some((each) => each.get('memory-backend') !== null) ||
     (!directUnderKvm && options.some(asksForKvm));
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
-  const sizeBytes = parseSizeBytes(Settings.read(memory, 'size').get('size') ?? '', MIB);
+  const sizeBytes = parseSizeBytes(OptionSettings.read(memory, 'size').get('size') ?? '', MIB);
   if (isRamConfigured || !/^(?:pc|q35)/.test(type) || sizeBytes === null) return null;
   const file = { id: 'pc.ram', sizeBytes, hugePageBytes: 0 };
   const backendOptions = { id: file.id, size: String(sizeBytes), share: 'on' };
-  const backend = Settings.of(backendOptions, false).with({
+  const backend = OptionSettings.of(backendOptions, false).with({
     ...inheritedFileSettings(0),
     align: alignmentOf(file),
     'x-use-canonical-path-for-ramblock-id': 'off',

@@ -10,8 +10,8 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { chownImage, openFdPathsOf } from '../../image-files.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
@@ -45,15 +45,15 @@ export function withoutImageReopening(
   const options = readCommandLine(args).map((option) => {
     const settings = blockSettings(option);
     if (settings === null || !reopensImage(option, settings)) return option;
-    const isNode = option.name === 'blockdev';
-    const isWanted = isNode
+    const isBlockdevOption = option.name === 'blockdev';
+    const isWanted = isBlockdevOption
       ? settings.texts().some((text) => images.includes(text))
       : ['file', 'file.filename', 'file.file.filename'].some((key) => settings.get(key));
     if (!isWanted) return option;
     const value = settings
       .without((key) => key === `file.${AUTO_READ_ONLY_KEY}`)
       .with({ [AUTO_READ_ONLY_KEY]: 'off' });
-    return { name: isNode ? 'blockdev' : 'drive', value: String(value) };
+    return { name: isBlockdevOption ? 'blockdev' : 'drive', value: String(value) };
   });
   return writeCommandLine(options);
 }
@@ -70,13 +70,13 @@ export async function checkImagesReopenable(
     const settings = blockSettings(option);
     return settings === null || reopensImage(option, settings) ? [] : settings.texts();
   });
-  const isAtRisk = (file: string): boolean =>
+  const isReopenedByPath = (file: string): boolean =>
     /^\/(?!dev\/fdset)/.test(file) && !neverReopenedFiles.includes(file);
   const drives = await readDrives(qmp, workingDirectoryOf(pid));
   const [file] = await findUnwritableFiles(
     ids,
     `/proc/${pid}/root`,
-    writableImageFiles(drives).filter(isAtRisk),
+    writableImageFiles(drives).filter(isReopenedByPath),
   );
   if (file === undefined) return;
   const { uid } = ids;
@@ -135,12 +135,12 @@ export function chownImagesToVmUser(dataDir: string, vm: string, pid: number): v
   }
 }
 
-function blockSettings(option: CommandOption): Settings | null {
+function blockSettings(option: CommandOption): OptionSettings | null {
   if (option.name !== 'blockdev') return driveSettings(option);
-  return Settings.read(option.value ?? '', 'driver').flat();
+  return OptionSettings.read(option.value ?? '', 'driver').flat();
 }
 
-function reopensImage({ name }: CommandOption, settings: Settings): boolean {
+function reopensImage({ name }: CommandOption, settings: OptionSettings): boolean {
   const key = [`file.${AUTO_READ_ONLY_KEY}`, AUTO_READ_ONLY_KEY].find(
     (each) => settings.get(each) !== null,
   );

@@ -13,8 +13,8 @@ import {
 } from '../../../protocols/vmm/disks/image-names.ts';
 import {
   type CommandOption,
+  type OptionSettings,
   readCommandLine,
-  type Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
@@ -42,16 +42,16 @@ export function withLocalImagePaths(launch: Launch, images: readonly PlacedImage
   const originalOptions = readCommandLine(checkArguments(launch['args']));
   const workingDirectory = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
   const pathOf = (name: string): string => resolveImagePath(imageFile(name), workingDirectory);
-  const isFiltered = ({ sourceFile }: PlacedImage): boolean =>
+  const isBelowBlockFilter = ({ sourceFile }: PlacedImage): boolean =>
     vm.drives.some(({ medium }) => {
       if (medium === null || pathOf(medium.file) !== sourceFile) return false;
       return medium.file !== sourceFile || FILE_DRIVERS.has(medium.format);
     });
-  const unfilteredImages = images.filter((image) => !isFiltered(image));
+  const unfilteredImages = images.filter((image) => !isBelowBlockFilter(image));
   let options: readonly CommandOption[] = originalOptions.map((each) =>
     optionWithLocalImage(each, originalOptions, unfilteredImages),
   );
-  for (const image of images.filter(isFiltered))
+  for (const image of images.filter(isBelowBlockFilter))
     options = replaceImageBelowFilters(options, image, pathOf);
   const drives = vm.drives.map((drive) => driveWithLocalImage(drive, images, pathOf));
   return { ...launch, args: writeCommandLine(withoutUnusedNodes(options)), vm: { ...vm, drives } };
@@ -67,11 +67,11 @@ function driveWithLocalImage(
   const { medium } = drive;
   const image = medium && images.find(({ sourceFile }) => sourceFile === pathOf(medium.file));
   if (!medium || !image) return drive;
-  const renamed = (name: string): string => withImageFile(name, image.file, image.isDevice);
+  const withLocalFile = (name: string): string => withImageFile(name, image.file, image.isDevice);
   // QEMU lists the image below a filter among the backing files.
-  const filtered = medium.backingFiles.filter((name) => pathOf(name) === image.sourceFile);
-  const backingFiles = [...filtered.map(renamed), ...image.backingFiles];
-  return { ...drive, medium: { ...medium, file: renamed(medium.file), backingFiles } };
+  const filesBelowFilter = medium.backingFiles.filter((name) => pathOf(name) === image.sourceFile);
+  const backingFiles = [...filesBelowFilter.map(withLocalFile), ...image.backingFiles];
+  return { ...drive, medium: { ...medium, file: withLocalFile(medium.file), backingFiles } };
 }
 
 /** Replaces the file at the bottom of a chain of nodes, and keeps the filters and offsets above it. */
@@ -81,16 +81,16 @@ function replaceImageBelowFilters(
   pathOf: ImagePathResolver,
 ): readonly CommandOption[] {
   const nodes = configuredNodes(options);
-  const fileReferences = (settings: Settings): readonly (readonly [string, string])[] =>
+  const fileReferences = (settings: OptionSettings): readonly (readonly [string, string])[] =>
     settings
       .flat()
       .entries()
       .filter(([key]) => FILE_KEY_PATTERN.test(key));
-  const leadsToImage = (settings: Settings, depth = 0): boolean =>
+  const leadsToImage = (settings: OptionSettings, depth = 0): boolean =>
     fileReferences(settings).some(([, value]) => {
-      const keyPrefix = nodes.get(value);
-      if (keyPrefix === undefined) return pathOf(value) === sourceFile;
-      return depth < nodes.size && leadsToImage(keyPrefix, depth + 1);
+      const childNode = nodes.get(value);
+      if (childNode === undefined) return pathOf(value) === sourceFile;
+      return depth < nodes.size && leadsToImage(childNode, depth + 1);
     });
   return options.map((option) => {
     const drive = driveSettings(option);
@@ -121,7 +121,7 @@ function optionWithLocalImage(
   // A format node may refer to its file through another block node.
   const fileNode = all
     .map(nodeSettings)
-    .find((keyPrefix) => keyPrefix?.get('node-name') === settings.get('file'));
+    .find((node) => node?.get('node-name') === settings.get('file'));
   const file = fileOf(fileNode?.flat() ?? settings);
   const image = images.find(({ sourceFile }) => sourceFile === file);
   if (image === undefined) return option;
@@ -136,23 +136,23 @@ function optionWithLocalImage(
   return { name: 'drive', value: String(relocated.with(format)) };
 }
 
-function fileOf(settings: Settings): string | null {
+function fileOf(settings: OptionSettings): string | null {
   return settings.get(fileKeyOf(settings));
 }
 
-function fileKeyOf(settings: Settings): string {
+function fileKeyOf(settings: OptionSettings): string {
   return ['file.filename', 'filename'].find((key) => settings.get(key) !== null) ?? 'file';
 }
 
-function withFile(settings: Settings, { file, isDevice }: PlacedImage): Settings {
+function withFile(settings: OptionSettings, { file, isDevice }: PlacedImage): OptionSettings {
   const key = fileKeyOf(settings);
   const keyPrefix = key === 'filename' ? '' : 'file.';
   const driverKey = `${keyPrefix}driver`;
   // With a plain `file=`, QEMU picks the protocol driver itself.
-  const namesDriver = key !== 'file' || settings.get(driverKey) !== null;
+  const needsDriverSetting = key !== 'file' || settings.get(driverKey) !== null;
   const driver = isDevice ? 'host_device' : 'file';
   // Stop QEMU from dropping the image's page cache when the VM resumes, which takes 0.2 s per GiB.
   // The cache is current, because this host wrote the image.
   const cache = { [`${keyPrefix}${DROP_CACHE_KEY}`]: 'off' };
-  return settings.with({ [key]: file, [driverKey]: namesDriver ? driver : null, ...cache });
+  return settings.with({ [key]: file, [driverKey]: needsDriverSetting ? driver : null, ...cache });
 }

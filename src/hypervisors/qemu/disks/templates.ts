@@ -24,7 +24,7 @@ const COMPARE_TIMEOUT_MS = 120_000;
 const QCOW2 = { magic: 0x514649fb, nameAt: 8, lengthAt: 16, headerBytes: 20, nameBytesMax: 1023 };
 
 /** Leaves out the files that are declared shared, which a block job may legitimately change. */
-export async function readTemplates(
+export async function readTemplateFingerprints(
   args: readonly string[],
   sharedDisks: readonly string[],
 ): Promise<readonly BackingFileFingerprint[]> {

@@ -113,14 +113,14 @@ export class QemuHypervisor implements Hypervisor {
     const reserved = attempt(() => launcher.reserve(options));
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;
-    const { isDirectOffered, mayFillBeforeLaunch } = slot;
+    const { isDirectOffered, mayFillRamBeforeLaunch } = slot;
     const dataPathOptions = { isDirectOffered, mayPostcopy, hasDigestKey: digestKey !== null };
     const dependencies = { clock, launcher, slot, dataPathOptions, options };
-    const needsQemu = former !== undefined || hasDisks || onStarted === undefined;
+    const needsQemuAtOnce = former !== undefined || hasDisks || onStarted === undefined;
     if (
       canReceiveBeforeLaunch(dataPathOptions, {
-        mayFillRamEarly: mayFillBeforeLaunch,
-        needsQemuAtOnce: needsQemu,
+        mayFillRamEarly: mayFillRamBeforeLaunch,
+        needsQemuAtOnce: needsQemuAtOnce,
       })
     ) {
       return launcher.defer(() => receiveBeforeLaunch(dependencies, done));

@@ -8,7 +8,7 @@ import type {
   MemoryPath,
   MigrationRequestOptions,
 } from '../../../ports/hypervisor.ts';
-import type { RamProbe } from '../../../ports/qemu/guest.ts';
+import type { RamProbeResult } from '../../../ports/qemu/guest.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
@@ -22,7 +22,7 @@ import type { InspectedDataPathFacts } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import type { SettingsRestorer } from './settings-restorer.ts';
 
-const NO_OBSTACLE: InspectedDataPathFacts = {
+const UNOBSTRUCTED_DATA_PATH_FACTS: InspectedDataPathFacts = {
   directPathObstacle: null,
   isDirectMemoryFlagOn: () => true,
 };
@@ -30,12 +30,12 @@ const NO_OBSTACLE: InspectedDataPathFacts = {
 export class GuestDescriber {
   readonly #dependencies: QemuGuestDependencies;
   readonly #settings: SettingsRestorer;
-  #foundDataPath: InspectedDataPathFacts | null = null;
+  #dataPathFacts: InspectedDataPathFacts | null = null;
   /**
    * The callers waiting for the first probe of the VM's RAM. Concurrent callers share one probe, so
    * that a late result cannot overwrite a newer one.
    */
-  readonly #ramProbeWaiters: Completion<RamProbe>[] = [];
+  readonly #ramProbeWaiters: Completion<RamProbeResult>[] = [];
 
   constructor(dependencies: QemuGuestDependencies, settings: SettingsRestorer) {
     this.#dependencies = dependencies;
@@ -43,7 +43,7 @@ export class GuestDescriber {
   }
 
   get found(): InspectedDataPathFacts {
-    return this.#foundDataPath ?? NO_OBSTACLE;
+    return this.#dataPathFacts ?? UNOBSTRUCTED_DATA_PATH_FACTS;
   }
 
   /**
@@ -51,20 +51,20 @@ export class GuestDescriber {
    * probed.
    */
   get memory(): MemoryPath | null {
-    if (this.#foundDataPath === null) return null;
-    return chooseDataPath({ ...this.#foundDataPath, mayPostcopy: false, prepared: null }).memory;
+    if (this.#dataPathFacts === null) return null;
+    return chooseDataPath({ ...this.#dataPathFacts, mayPostcopy: false, prepared: null }).memory;
   }
 
-  *probeOnce(): Steps<void> {
-    if (this.#foundDataPath !== null) return;
-    const { obstacle } = yield* call<RamProbe>((done) => {
+  *probeRamOnce(): Steps<void> {
+    if (this.#dataPathFacts !== null) return;
+    const { obstacle } = yield* call<RamProbeResult>((done) => {
       if (this.#ramProbeWaiters.push(done) > 1) return;
       this.#dependencies.inspector.probeRam((outcome) => {
         for (const waiting of this.#ramProbeWaiters.splice(0)) waiting(outcome);
       });
     });
-    if (this.#foundDataPath !== null) return;
-    this.#foundDataPath = { ...NO_OBSTACLE, directPathObstacle: obstacle };
+    if (this.#dataPathFacts !== null) return;
+    this.#dataPathFacts = { ...UNOBSTRUCTED_DATA_PATH_FACTS, directPathObstacle: obstacle };
     this.#dependencies.inspector.prefetchLaunchData?.();
   }
 
@@ -72,8 +72,10 @@ export class GuestDescriber {
     const { inspector, description, process } = this.#dependencies;
     const { mayPostcopy = false, mayGoDirect: mayUseDirectPath } = options;
     // Each of these waits for QEMU, /proc and files in turn, so they overlap well.
-    const probe = startCall<RamProbe>((done) => inspector.probeRam(done));
-    const originalSettings = startCall<MigrationSettings>((done) => this.#settings.original(done));
+    const probe = startCall<RamProbeResult>((done) => inspector.probeRam(done));
+    const originalSettings = startCall<MigrationSettings>((done) =>
+      this.#settings.readOriginalSettings(done),
+    );
     const { launch, disks } = yield* call<DescribedLaunch>((done) =>
       inspector.describeLaunch(options, done),
     );
@@ -84,10 +86,10 @@ export class GuestDescriber {
     // stream. Read the flag at most once and keep the value, so that the migration uses the same
     // method that is announced to the destination here.
     let cachedDirectFlag: boolean | undefined;
-    const isFlagOn = (): boolean => (cachedDirectFlag ??= mayUseDirectPath?.() ?? true);
-    const found = { directPathObstacle: obstacle, isDirectMemoryFlagOn: isFlagOn };
+    const isDirectFlagOn = (): boolean => (cachedDirectFlag ??= mayUseDirectPath?.() ?? true);
+    const found = { directPathObstacle: obstacle, isDirectMemoryFlagOn: isDirectFlagOn };
     const { dataPath, reason } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
-    this.#foundDataPath = { ...found, isDirectMemoryFlagOn: () => cachedDirectFlag ?? true };
+    this.#dataPathFacts = { ...found, isDirectMemoryFlagOn: () => cachedDirectFlag ?? true };
     if (options.hold && reason !== null) throw cannotHoldError(description.name, reason);
     return {
       ...description,

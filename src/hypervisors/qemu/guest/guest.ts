@@ -51,10 +51,10 @@ export class QemuGuest implements Guest {
   needs: GuestNeeds = { cpu: null, blocker: null };
   readonly #dependencies: QemuGuestDependencies;
   readonly #describer: GuestDescriber;
-  readonly #shutdown: ShutdownWatch;
+  readonly #shutdownWatch: ShutdownWatch;
   readonly #runState: RunStateTracker;
   readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
-  readonly #reclaimWaiters: Completion<void>[] = [];
+  readonly #rollbackWaiters: Completion<void>[] = [];
   /** Counts what may have changed the VM: QEMU's events, and this agent's own operations. */
   #changeCount = 0;
   /** The count at the start of the last `state`, if its answer stays valid until a change. */
@@ -72,7 +72,7 @@ export class QemuGuest implements Guest {
     this.handover = new QemuHandover({ vm: reference.name, monitor: process, storage, clock });
     this.#dependencies = dependencies;
     this.#describer = new GuestDescriber(dependencies, this.settings);
-    this.#shutdown = new ShutdownWatch(process);
+    this.#shutdownWatch = new ShutdownWatch(process);
     this.#runState = new RunStateTracker(this.reference.name, process.pauseCause());
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
@@ -111,7 +111,7 @@ export class QemuGuest implements Guest {
   }
 
   hasCrashed(done: Completion<boolean | null>): void {
-    this.#run(this.#shutdown.hasCrashed(this.#dependencies.clock), done);
+    this.#run(this.#shutdownWatch.hasCrashed(this.#dependencies.clock), done);
   }
 
   state(done: Completion<GuestState>): void {
@@ -127,9 +127,9 @@ export class QemuGuest implements Guest {
 
   images(done: Completion<readonly OpenImage[]>): void {
     // Read /proc first: a successful query then proves that the process was alive during the read.
-    const places = this.#dependencies.inspector.imagePlaces();
+    const imagePathContext = this.#dependencies.inspector.imagePathContext();
     this.process.execute('query-block', {}, (query) =>
-      done(query.ok ? succeeded(parseOpenImages(query.value, places)) : query),
+      done(query.ok ? succeeded(parseOpenImages(query.value, imagePathContext)) : query),
     );
   }
 
@@ -164,7 +164,7 @@ export class QemuGuest implements Guest {
    */
   recordImagesHere(): void {
     this.settings.end();
-    this.#restoreSoon();
+    this.#restoreSettingsIfDue();
     this.#recordOwnPauseCause(() => {
       this.#dependencies.disks.recordImagesHere();
       this.#dependencies.files.adoptTpmState?.();
@@ -172,7 +172,7 @@ export class QemuGuest implements Guest {
     });
   }
 
-  /** A failure must not keep the VM paused, and `settle` tries again. */
+  /** A failure must not keep the VM paused, and `recordImagesHere` tries again. */
   beforeResume(): void {
     attempt(() => this.#dependencies.files.adoptTpmState?.());
   }
@@ -196,8 +196,8 @@ export class QemuGuest implements Guest {
   }
 
   powerOff(done: Completion<void>): void {
-    this.process.execute('system_powerdown', {}, (pressed) =>
-      done(pressed.ok ? succeeded(undefined) : pressed),
+    this.process.execute('system_powerdown', {}, (powerdownOutcome) =>
+      done(powerdownOutcome.ok ? succeeded(undefined) : powerdownOutcome),
     );
   }
 
@@ -221,11 +221,11 @@ export class QemuGuest implements Guest {
 
   *#state(): Steps<GuestState> {
     const { process } = this;
-    const exit = process.exitError();
-    if (exit !== null) throw exit;
+    const exitError = process.exitError();
+    if (exitError !== null) throw exitError;
     if (process.isFrozen()) return 'fenced';
     // A VM that has just arrived needs the processors, and the probe stops it for a moment.
-    if (!this.settings.isRestoring) yield* this.#describer.probeOnce();
+    if (!this.settings.isRestoring) yield* this.#describer.probeRamOnce();
     // Skip these extra QMP queries during a migration, where they could add to the downtime.
     if (!this.settings.isMigrating) yield* call<void>((done) => this.refreshNeeds(done));
     const { running } = yield* dialogueSteps(
@@ -254,21 +254,24 @@ export class QemuGuest implements Guest {
   *#preflight(options: PreflightOptions): Steps<void> {
     const { inspector, disks } = this.#dependencies;
     const { allowPostcopy, launchJson, isRepeat } = options;
-    const isDirect = allowPostcopy !== true && this.#offersDirect(launchJson);
-    const runState = startDialogueSteps(this.process, checkMigratableRunState(this.reference.name));
+    const isDirect = allowPostcopy !== true && this.#offersDirectPath(launchJson);
+    const runStateCheck = startDialogueSteps(
+      this.process,
+      checkMigratableRunState(this.reference.name),
+    );
     yield* call<void>((done) => inspector.checkSource(options, isDirect, done));
-    yield* runState;
+    yield* runStateCheck;
     if (isRepeat)
       yield* call<void>((done) => inspector.checkUnchanged(JSON.parse(launchJson ?? '{}'), done));
     else if (options.disks?.length)
       yield* call<void>((done) =>
-        this.settings.whileIdle((tried) => disks.probeNbdServer(tried), done),
+        this.settings.runUnlessMigrating((onProbed) => disks.probeNbdServer(onProbed), done),
       );
   }
 
   *#unfreeze(): Steps<void> {
     this.beforeResume();
-    yield* this.#reclaim(() => this.recordImagesHere());
+    yield* this.#rollBackMigration(() => this.recordImagesHere());
     // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
     // and the next migration cleans up.
     yield* tryCall<void>((done) => this.#dependencies.disks.stopNbdServer(done));
@@ -278,10 +281,10 @@ export class QemuGuest implements Guest {
    * Resumes a VM that a migration paused. QEMU's original migration settings are restored only
    * afterwards, so that this adds nothing to the downtime.
    */
-  *#reclaim(writeRecord: () => void): Steps<void> {
+  *#rollBackMigration(writeRecord: () => void): Steps<void> {
     try {
       yield* call<void>((done) => {
-        this.#reclaimWaiters.push(done);
+        this.#rollbackWaiters.push(done);
         this.#runner.send({ type: 'reclaim', cause: this.process.pauseCause() });
       });
     } finally {
@@ -295,13 +298,13 @@ export class QemuGuest implements Guest {
   *#arrivePaused(): Steps<Guest> {
     // Removable media can be changed only while the block nodes are active. QEMU before 10 lacks
     // this command, and activates them on resume.
-    const activated = yield* tryCall((done) =>
+    const activationOutcome = yield* tryCall((done) =>
       this.process.execute('blockdev-set-active', { active: true }, done),
     );
     // Fail if QEMU has died. Reporting success would make the source destroy its copy of the VM,
     // which is then the only one.
-    if (!activated.ok && isDisconnection(activated.error)) {
-      throw this.process.exitError() ?? activated.error;
+    if (!activationOutcome.ok && isDisconnection(activationOutcome.error)) {
+      throw this.process.exitError() ?? activationOutcome.error;
     }
     this.recordImagesHere();
     yield* this.settings.restore();
@@ -309,7 +312,7 @@ export class QemuGuest implements Guest {
   }
 
   *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {
-    if (this.#runState.isReclaiming) {
+    if (this.#runState.isResumingAfterMigration) {
       const what = `"${this.reference.name}" is still being resumed after its last migration`;
       const hint = 'Its QEMU is slow to answer. Try again once the VM runs.';
       throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
@@ -318,13 +321,13 @@ export class QemuGuest implements Guest {
     // operator's pause. Resuming it is safe: the replicated log has just accepted this migration,
     // which proves that this host owns the VM.
     if (this.process.pauseCause() !== 'own')
-      yield* this.#reclaim(() => this.#recordOwnPauseCause());
+      yield* this.#rollBackMigration(() => this.#recordOwnPauseCause());
     this.#runner.send({ type: 'beginOutgoing' });
     const vm = {
       ...this.#dependencies,
       reclaim: (done: Completion<void>) =>
         this.#run(
-          this.#reclaim(() =>
+          this.#rollBackMigration(() =>
             this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesHere()),
           ),
           done,
@@ -350,7 +353,7 @@ export class QemuGuest implements Guest {
     this.detach();
   }
 
-  #offersDirect(launchJson = '{}'): boolean {
+  #offersDirectPath(launchJson = '{}'): boolean {
     const launch = JSON.parse(launchJson) as GuestDescription['launch'];
     return (readOfferedDataPath(launch) ?? this.memory?.dataPath) === 'direct';
   }
@@ -368,12 +371,12 @@ export class QemuGuest implements Guest {
   #perform(effect: RunStateEffect): void {
     switch (effect.type) {
       case 'reclaimed':
-        for (const done of this.#reclaimWaiters.splice(0)) done(effect.outcome);
+        for (const done of this.#rollbackWaiters.splice(0)) done(effect.outcome);
         return;
       case 'settle':
         return void attempt(() => this.recordImagesHere());
       case 'restoreSettings':
-        return this.#restoreSoon();
+        return this.#restoreSettingsIfDue();
       case 'checkExit':
         return void this.process.exitError();
       case 'reportExit':
@@ -386,7 +389,7 @@ export class QemuGuest implements Guest {
     this.#changeCount += 1;
   }
 
-  #restoreSoon(): void {
+  #restoreSettingsIfDue(): void {
     if (this.settings.isDue) this.#run(this.settings.restore(), () => {});
   }
 

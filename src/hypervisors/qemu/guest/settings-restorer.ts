@@ -42,7 +42,7 @@ export class SettingsRestorer {
 
   constructor(dependencies: QemuGuestDependencies) {
     this.#dependencies = dependencies;
-    this.#mayHaveCrashLeftovers = dependencies.files.savedSettings() !== null;
+    this.#mayHaveCrashLeftovers = dependencies.files.savedMigrationSettings() !== null;
     this.#phases = new Phases(
       "QEMU's settings",
       TRANSITIONS,
@@ -66,8 +66,8 @@ export class SettingsRestorer {
    * Reads the migration settings that the operator configured in QEMU, even while a migration has
    * replaced them with dwcp's own.
    */
-  original(done: Completion<MigrationSettings>): void {
-    this.#runSerialized(this.#original(), done);
+  readOriginalSettings(done: Completion<MigrationSettings>): void {
+    this.#runSerialized(this.#readOriginalSettings(), done);
   }
 
   /**
@@ -97,22 +97,24 @@ export class SettingsRestorer {
    * Runs `trial`, a check that temporarily changes QEMU's state. During a migration the check is
    * skipped and counts as passed.
    */
-  whileIdle(trial: (done: Completion<void>) => void, done: Completion<void>): void {
-    this.#runSerialized(this.#try(trial), done);
+  runUnlessMigrating(trial: (done: Completion<void>) => void, done: Completion<void>): void {
+    this.#runSerialized(this.#runUnlessMigrating(trial), done);
   }
 
-  *#original(): Steps<MigrationSettings> {
+  *#readOriginalSettings(): Steps<MigrationSettings> {
     const { process, files } = this.#dependencies;
     return originalSettings(
       yield* dialogueSteps(process, readMigrationSettings()),
-      files.savedSettings(),
+      files.savedMigrationSettings(),
     );
   }
 
   *#save(source: MigrationSettings | null): Steps<MigrationSettings> {
     const { process, files } = this.#dependencies;
     const currentSettings = yield* dialogueSteps(process, readMigrationSettings());
-    files.saveSettings(settingsToSave(currentSettings, files.savedSettings(), source));
+    files.saveMigrationSettings(
+      settingsToSave(currentSettings, files.savedMigrationSettings(), source),
+    );
     return currentSettings;
   }
 
@@ -123,14 +125,14 @@ export class SettingsRestorer {
     // would not refuse the change.
     const info = parseMigrationInfo(yield* dialogueSteps(process, runCommand('query-migrate')));
     if (!isMigrationOver(info) || !this.isDue) return;
-    yield* dialogueSteps(process, restoreSettings(files.savedSettings()));
+    yield* dialogueSteps(process, restoreSettings(files.savedMigrationSettings()));
     if (this.#mayHaveCrashLeftovers) yield* call<void>((done) => disks.removeLeftovers(done));
     this.#mayHaveCrashLeftovers = false;
-    files.forgetSettings();
+    files.forgetMigrationSettings();
     if (this.isDue) this.#phases.enter('idle');
   }
 
-  *#try(trial: (done: Completion<void>) => void): Steps<void> {
+  *#runUnlessMigrating(trial: (done: Completion<void>) => void): Steps<void> {
     if (!this.isMigrating) yield* call(trial);
   }
 

@@ -3,8 +3,8 @@ import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
@@ -54,7 +54,7 @@ export function withAppendingOutputs(
 export function recordingFileOf(option: CommandOption): RecordingFile | null {
   const { name, value } = option;
   const recordingInSetting = (
-    settings: Settings,
+    settings: OptionSettings,
     key: string,
     defaultPath: string | null,
   ): RecordingFile | null => {
@@ -62,7 +62,7 @@ export function recordingFileOf(option: CommandOption): RecordingFile | null {
     if (path === null) return null;
     return { path, withPath: (to) => ({ name, value: String(settings.with({ [key]: to })) }) };
   };
-  const settings = Settings.read(value ?? '', name === 'object' ? 'qom-type' : 'driver');
+  const settings = OptionSettings.read(value ?? '', name === 'object' ? 'qom-type' : 'driver');
   if (name === 'device') return recordingInSetting(settings, 'pcap', null);
   if (name === 'object' && settings.get('qom-type') === 'filter-dump') {
     return recordingInSetting(settings, 'file', null);
@@ -88,7 +88,7 @@ function hasContent(path: string): boolean {
 
 /** The Unix sockets that consoles and networks bind. */
 function boundSocketPathsOf({ name, value }: CommandOption): readonly (string | null)[] {
-  const settings = Settings.read(value ?? '', 'type').flat();
+  const settings = OptionSettings.read(value ?? '', 'type').flat();
   if (name === 'spice') return [settings.isOn('unix') ? settings.get('addr') : null];
   if (name === 'netdev' || name === 'nic') {
     return [settings.isOn('server') ? settings.get('addr.path') : null, settings.get('local.path')];

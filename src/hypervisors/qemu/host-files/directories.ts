@@ -109,17 +109,17 @@ export function createMissingDirectories(directory: string, owners: OwnershipPol
 }
 
 /**
- * Gives a socket or log that QEMU has just created as root to the VM's user, if its `original` at
+ * Gives a socket or log that QEMU has just created as root to the VM's user, if its `sourcePath` at
  * the source was theirs.
  */
 export function chownToVmUser(
   path: string,
   owners: OwnershipPolicy,
-  original: string = path,
+  sourcePath: string = path,
 ): void {
   const stat = lstatSync(path, { throwIfNoEntry: false });
   if (owners.account === null || stat?.uid !== 0 || stat.nlink !== 1) return;
-  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...chownIdsFor(original, owners));
+  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...chownIdsFor(sourcePath, owners));
 }
 
 /** Lets others pass through a private directory. What it hid so far stays private. */
@@ -153,6 +153,6 @@ function withAncestors(path: string): string[] {
 
 function realPath(path: string): string {
   const absolutePath = resolve(path);
-  const existing = withAncestors(absolutePath).find((each) => existsSync(each)) ?? '/';
-  return join(realpathSync(existing), relative(existing, absolutePath));
+  const existingAncestor = withAncestors(absolutePath).find((each) => existsSync(each)) ?? '/';
+  return join(realpathSync(existingAncestor), relative(existingAncestor, absolutePath));
 }

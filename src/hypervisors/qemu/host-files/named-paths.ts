@@ -3,7 +3,7 @@
  * a path counts as one, unless it is known to be text.
  */
 import { statSync } from 'node:fs';
-import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
 import { filesCreatedByQemu } from './created-files.ts';
 
 export interface NamedPath {
@@ -54,7 +54,7 @@ function pathsOf({ name: option, value }: CommandOption, directory: string): rea
       .filter((name) => couldBePath(name, directory))
       .map((name) => ({ ...plainPath(name), isReadOnly: true }));
   }
-  const settings = Settings.read(value, '').flat();
+  const settings = OptionSettings.read(value, '').flat();
   const pairs = settings.entries();
   const isBlock = BLOCK_OPTION_PATTERN.test(option);
   const drivers = pairs.flatMap(([key, text]) =>

@@ -8,8 +8,8 @@ import { dirname, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { isPortTaken } from '../../vmm/host/tcp-ports.ts';
@@ -50,7 +50,7 @@ const SERVER_BACKED_TYPE_PATTERN =
 
 /** False if no QEMU with these arguments can start without an effect. */
 export function supportsDryRun(args: readonly string[]): boolean {
-  return !readCommandLine(args).some(needsServer);
+  return !readCommandLine(args).some(needsHostDeviceOrServer);
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` for something that the VM would miss on this host. */
@@ -75,14 +75,14 @@ export function dryRunArguments(
 
 /** Allocating a large VM's RAM would take minutes, and the check of free memory covers it. */
 function withSettingOff(value: string, key: string): string {
-  const settings = Settings.read(value, 'qom-type');
+  const settings = OptionSettings.read(value, 'qom-type');
   if (!settings.isOn(key)) return value;
   return String(settings.with({ [key]: value.startsWith('{') ? false : 'off' }));
 }
 
-function needsServer({ name, value }: CommandOption): boolean {
+function needsHostDeviceOrServer({ name, value }: CommandOption): boolean {
   if (!['device', 'netdev', 'nic', 'object'].includes(name)) return false;
-  const settings = Settings.read(value ?? '', 'type');
+  const settings = OptionSettings.read(value ?? '', 'type');
   return ['type', 'driver', 'qom-type'].some((key) =>
     SERVER_BACKED_TYPE_PATTERN.test(settings.get(key) ?? ''),
   );
@@ -109,7 +109,7 @@ function createDryRunContext(vm: string, workingDirectory: string): DryRunContex
   };
 }
 
-function dryRunChardev(originalSettings: Settings, dryRun: DryRunContext): Settings {
+function dryRunChardev(originalSettings: OptionSettings, dryRun: DryRunContext): OptionSettings {
   const chardev = originalSettings.has('logfile')
     ? originalSettings.with({ logfile: dryRun.newScratchPath() })
     : originalSettings;
@@ -117,7 +117,7 @@ function dryRunChardev(originalSettings: Settings, dryRun: DryRunContext): Setti
   const path = chardev.get('path');
   // What lies in the run directory was made for this QEMU.
   if (path?.startsWith(RUN_DIRECTORY_PLACEHOLDER)) return chardev;
-  const withBackend = (settings: Readonly<Record<string, string>>): Settings =>
+  const withBackend = (settings: Readonly<Record<string, string>>): OptionSettings =>
     chardev.without((key) => key !== 'id' && key !== 'mux').with(settings);
   switch (backend) {
     case 'file':
@@ -142,7 +142,7 @@ function dryRunChardev(originalSettings: Settings, dryRun: DryRunContext): Setti
   }
 }
 
-function checkSocket(socket: Settings, dryRun: DryRunContext): void {
+function checkSocket(socket: OptionSettings, dryRun: DryRunContext): void {
   const [path, port] = [socket.get('path'), socket.get('port')];
   if (socket.isOn('server')) {
     if (port !== null && !socket.has('to')) dryRun.requireFreePort(socket.get('host') ?? '', port);
@@ -153,7 +153,7 @@ function checkSocket(socket: Settings, dryRun: DryRunContext): void {
 }
 
 function dryRunNetwork(value: string, dryRun: DryRunContext): string {
-  const settings = Settings.read(value, 'type');
+  const settings = OptionSettings.read(value, 'type');
   const type = settings.get('type') ?? (settings.has('hostfwd') ? 'user' : null);
   if (type === 'user') {
     for (const [, host = '', port = ''] of value.matchAll(/hostfwd=(?:tcp)?:([\d.]*):(\d+)-/g)) {
@@ -175,7 +175,7 @@ function dryRunNetwork(value: string, dryRun: DryRunContext): string {
 
 /** QEMU creates a memory backend's file, or sets the size of an empty one. */
 function dryRunMemoryFile(value: string, dryRun: DryRunContext): string {
-  const settings = Settings.read(value, 'qom-type');
+  const settings = OptionSettings.read(value, 'qom-type');
   const path = settings.get('mem-path');
   if (path === null || path.startsWith('/proc/') || existsSync(path)) return value;
   dryRun.requireFile(dirname(path));
@@ -185,7 +185,7 @@ function dryRunMemoryFile(value: string, dryRun: DryRunContext): string {
 
 /** The other drivers open a sound card, or connect to a sound server. */
 function dryRunAudio(value: string): string {
-  const settings = Settings.read(value, 'driver');
+  const settings = OptionSettings.read(value, 'driver');
   if (/^(?:none|spice|dbus)$/.test(settings.get('driver') ?? '')) return value;
   return String(
     settings.without((key) => key !== 'id' && key !== 'model').with({ driver: 'none' }),
@@ -193,14 +193,14 @@ function dryRunAudio(value: string): string {
 }
 
 function dryRunSpice(value: string, dryRun: DryRunContext): string {
-  const settings = Settings.read(value, 'port');
+  const settings = OptionSettings.read(value, 'port');
   return settings.isOn('unix') ? String(settings.with({ addr: dryRun.newScratchPath() })) : value;
 }
 
 function withScratchSockets(value: string, dryRun: DryRunContext): string {
-  const scratch = value.replace(
+  const rewrittenValue = value.replace(
     /(?<=^|=)unix:(?:[^,]|,,)+/g,
     () => `unix:${dryRun.newScratchPath()}`,
   );
-  return scratch === value ? value : scratch.replace(/,reverse(?:=\w+)?(?=,|$)/, '');
+  return rewrittenValue === value ? value : rewrittenValue.replace(/,reverse(?:=\w+)?(?=,|$)/, '');
 }

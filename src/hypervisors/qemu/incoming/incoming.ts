@@ -80,7 +80,7 @@ export class QemuIncoming implements IncomingQemu {
     const isDirect = path.kind === 'direct';
     this.#dependencies = dependencies;
     this.#currentQemu = qemu;
-    this.keepsPages = isDirect && slot.keepsRam;
+    this.keepsPages = isDirect && slot.keepsRamOnQemuExit;
     const arrival = new Arrival({
       isDirect,
       ramOutlivesQemu: this.keepsPages,
@@ -183,24 +183,29 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   #end(ending: ArrivalEnding, finish: () => void): void {
-    this.#releaseAnswer();
+    this.#sendDeferredLoadAnswer();
     this.#callbacksByEnding[ending].push(finish);
     this.#runner.send({ type: 'end', how: ending });
   }
 
-  get #isRepeatable(): boolean {
+  get #canFeedReplacement(): boolean {
     return this.#transfers.feeder.canFeedReplacement;
   }
 
   #qemuLostInput(type: 'exited' | 'droppedStream'): ArrivalInput {
     const { canFeedReplacement, hasBegun = false } = this.#transfers.feeder;
-    return { type, isRepeatable: canFeedReplacement, hasStreamBegun: hasBegun };
+    return { type, canFeedReplacement: canFeedReplacement, hasStreamBegun: hasBegun };
   }
 
   #onReceiveEvent(event: ByteReceiveEvent): void {
     if (event.type === 'connected') return;
     if (event.type === 'return') this.#runner.send({ type: 'returned', bytes: event.bytes });
-    else this.#runner.send({ type: 'streamEnded', event, isRepeatable: this.#isRepeatable });
+    else
+      this.#runner.send({
+        type: 'streamEnded',
+        event,
+        canFeedReplacement: this.#canFeedReplacement,
+      });
   }
 
   #perform(effect: ArrivalEffect): void {
@@ -209,7 +214,7 @@ export class QemuIncoming implements IncomingQemu {
       case 'sendReturn':
         return this.#transfers.feeder.sendToSource(effect.bytes);
       case 'revoke':
-        return this.#runAndReport('revoked', () => this.#transfers.revoke());
+        return this.#runAndReport('revoked', () => this.#transfers.revokeWriteAccess());
       case 'settle':
         return this.#runAndReport('settled', () => this.#qemu.guest.recordImagesHere());
       case 'relaunch':
@@ -250,16 +255,16 @@ export class QemuIncoming implements IncomingQemu {
     const [done, outcome] = [this.#onLoaded, this.#outcomeOf(failure, undefined)];
     if (!outcome.ok || !this.#currentQemu?.awaitNetworkHook) return this.#answer(done, outcome);
     this.#deferredLoadAnswer = () => this.#answer(done, outcome);
-    this.#currentQemu.awaitNetworkHook(() => this.#releaseAnswer());
+    this.#currentQemu.awaitNetworkHook(() => this.#sendDeferredLoadAnswer());
   }
 
-  #releaseAnswer(): void {
+  #sendDeferredLoadAnswer(): void {
     this.#deferredLoadAnswer?.();
     this.#deferredLoadAnswer = null;
   }
 
   #relaunch(): void {
-    this.#deadQemuOutput ??= this.process.lastOutput();
+    this.#deadQemuOutput ??= this.process.logTail();
     // The old QEMU's exit may be reported late, and must not count as a second death.
     this.#runner.stopListening();
     this.#qemu.guest.detach();
@@ -271,7 +276,11 @@ export class QemuIncoming implements IncomingQemu {
     const isFirst = this.#currentQemu === null;
     startDestination({ slot, dataPathOptions, agreedPath, isFirst }, (outcome) => {
       if (outcome.ok) this.#currentQemu = outcome.value;
-      this.#runner.send({ type: 'relaunched', outcome, isRepeatable: this.#isRepeatable });
+      this.#runner.send({
+        type: 'relaunched',
+        outcome,
+        canFeedReplacement: this.#canFeedReplacement,
+      });
     });
   }
 
@@ -289,7 +298,7 @@ export class QemuIncoming implements IncomingQemu {
 
   #errorOf(failure: ArrivalFailure): DwcpError {
     if (typeof failure !== 'string') return failure;
-    const output = this.#deadQemuOutput ?? this.#currentQemu?.guest.process.lastOutput() ?? '';
+    const output = this.#deadQemuOutput ?? this.#currentQemu?.guest.process.logTail() ?? '';
     const what = `the destination QEMU ${failure}${output === '' ? '' : `: ${output}`}`;
     return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'Check that both hosts have a compatible QEMU version and the devices that the VM uses.',

@@ -39,7 +39,7 @@ export class IncomingTransfers {
    * stream.
    */
   readonly #arrivingMemory: ArrivingMemory | null;
-  readonly #keptDisks: SharedDisksOffer;
+  readonly #sharedDisksOffer: SharedDisksOffer;
   readonly #dedicatedConnection: ExpectedConnection | null;
   #hasSavedDigests = false;
   /**
@@ -56,38 +56,41 @@ export class IncomingTransfers {
     this.#options = incoming;
     this.#arrivingMemory =
       path.kind === 'direct' ? new ArrivingMemory(slot.mapRam(), incoming) : null;
-    let keptDisks: SharedDisksOffer | null = null;
+    let sharedDisksOffer: SharedDisksOffer | null = null;
     try {
-      keptDisks = slot.offerSharedDisks(incoming);
+      sharedDisksOffer = slot.offerSharedDisks(incoming);
       this.feeder =
         this.#arrivingMemory !== null || qemuSocketPath === null
           ? new DevicePipe(dependencies, qemuSocketPath)
           : slot.openFeeder({ ...dependencies, qemuSocketPath });
     } catch (error) {
-      keptDisks?.close();
+      sharedDisksOffer?.close();
       this.#arrivingMemory?.close();
       throw error;
     }
-    this.#keptDisks = keptDisks;
+    this.#sharedDisksOffer = sharedDisksOffer;
     this.#dedicatedConnection = acceptsDedicatedConnection(path, dependencies.dataPathOptions)
       ? this.#expectConnection()
       : null;
     this.endpoint = encodeQemuEndpoint({
-      memory: this.#offer(dependencies),
-      keptDisks: keptDisks.secrets,
+      memory: this.#buildMemoryOffer(dependencies),
+      keptDisks: sharedDisksOffer.secrets,
     });
   }
 
   #expectConnection(): ExpectedConnection | null {
     const { dedicated = null } = this.#options.link;
-    const acceptConnection = dedicated && this.feeder.allowConnection?.();
+    const acceptConnection = dedicated && this.feeder.allowDedicatedConnection?.();
     return acceptConnection ? dedicated.expect(acceptConnection) : null;
   }
 
-  #offer({ path: { reason }, qemuSocketPath }: TransferDependencies): QemuEndpoint['memory'] {
+  #buildMemoryOffer({
+    path: { reason },
+    qemuSocketPath,
+  }: TransferDependencies): QemuEndpoint['memory'] {
     if (this.#arrivingMemory !== null) {
-      const isEmpty = this.#arrivingMemory.wasZeroed;
-      const holdsPages = this.#slot.hasFormerRam && !isEmpty;
+      const isEmpty = this.#arrivingMemory.wasRamAllZeros;
+      const holdsPages = this.#slot.hasRamFromEarlierAttempt && !isEmpty;
       return { path: 'direct', isEmpty, holdsPages, isStarting: qemuSocketPath === null };
     }
     const ticket =
@@ -101,8 +104,8 @@ export class IncomingTransfers {
   }
 
   /** Revokes the source's RDMA write access to the RAM. Throws unless that certainly succeeded. */
-  revoke(): void {
-    this.#arrivingMemory?.revoke();
+  revokeWriteAccess(): void {
+    this.#arrivingMemory?.revokeWriteAccess();
   }
 
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
@@ -156,6 +159,6 @@ export class IncomingTransfers {
     this.#dedicatedConnection?.close();
     this.#arrivingMemory?.close();
     this.#ramDigests?.close();
-    this.#keptDisks.close();
+    this.#sharedDisksOffer.close();
   }
 }

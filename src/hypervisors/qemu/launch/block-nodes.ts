@@ -3,7 +3,7 @@
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isDevice } from '../../image-files.ts';
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { MediumDefinition } from '../../vmm/definition.ts';
 
 /**
@@ -43,17 +43,19 @@ export function withoutUnusedNodes(options: readonly CommandOption[]): readonly 
   const configured = configuredNodes(options);
   const used = options
     .filter(({ name }) => name !== 'blockdev')
-    .flatMap(({ value }) => Settings.read(value ?? '', 'driver').texts())
+    .flatMap(({ value }) => OptionSettings.read(value ?? '', 'driver').texts())
     .flatMap((text) => [...reachableNodes(text, configured)]);
   return keepOnlyNodes(options, new Set(used));
 }
 
 /** Parses the value of a `-blockdev` option. Null for any other option. */
-export function nodeSettings({ name, value }: CommandOption): Settings | null {
-  return name === 'blockdev' ? Settings.read(value ?? '', 'driver') : null;
+export function nodeSettings({ name, value }: CommandOption): OptionSettings | null {
+  return name === 'blockdev' ? OptionSettings.read(value ?? '', 'driver') : null;
 }
 
-export function configuredNodes(options: readonly CommandOption[]): ReadonlyMap<string, Settings> {
+export function configuredNodes(
+  options: readonly CommandOption[],
+): ReadonlyMap<string, OptionSettings> {
   const nodes = options.flatMap((option) => nodeSettings(option) ?? []);
   return new Map(nodes.map((node) => [node.get('node-name') ?? '', node]));
 }
@@ -71,7 +73,7 @@ function keepOnlyNodes(
 /** The node and every node that its settings name, transitively. */
 export function reachableNodes(
   node: string,
-  configured: ReadonlyMap<string, Settings>,
+  configured: ReadonlyMap<string, OptionSettings>,
 ): ReadonlySet<string> {
   const nodeNames = new Set<string>([node]);
   for (const each of nodeNames) {
@@ -86,7 +88,7 @@ function blockdevValueFor(node: string, medium: MediumDefinition): string {
   const nodeOptions = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
   if (file.startsWith('json:')) {
     // QEMU writes such names with dotted keys and numbers as text, which only `key=value` accepts.
-    const pairs = Settings.read(file.slice(5), 'driver').with(nodeOptions).flat();
+    const pairs = OptionSettings.read(file.slice(5), 'driver').with(nodeOptions).flat();
     // The name leaves out the kind of encryption. LUKS is the only one that a VM can use.
     const encryptKeyPrefixes = pairs
       .entries()

@@ -2,7 +2,7 @@
  * QEMU adds a CD-ROM drive and a NIC unless the command line has one of its own. So the options of
  * hot-plugged and unplugged devices would change which default devices the destination gets.
  */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
 import { DEFAULT_NETWORK } from '../runtime/port-forwards.ts';
 import { DriveNamer, driveSettings, interfaceSettingsOf } from './drive-names.ts';
@@ -15,19 +15,19 @@ const SUPPRESS_DEFAULT_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.
 /** Adds what gives `options` the default devices of `configuredDrives`, with which the VM was started. */
 export function withDefaultDevices(
   options: readonly CommandOption[],
-  configuredDrives: readonly CommandOption[],
+  startupOptions: readonly CommandOption[],
   vm: VmDefinition,
 ): readonly CommandOption[] {
-  if (configuredDrives.some(({ name }) => name === 'nodefaults')) return options;
+  if (startupOptions.some(({ name }) => name === 'nodefaults')) return options;
   const added: CommandOption[] = [];
   const [hadCdromReplacement, hasCdromReplacement] = [
-    configuredDrives.some(replacesCdrom),
+    startupOptions.some(replacesCdrom),
     options.some(replacesCdrom),
   ];
   if (hadCdromReplacement && !hasCdromReplacement) added.push(SUPPRESS_DEFAULT_CDROM);
   if (!hadCdromReplacement && hasCdromReplacement) added.push(...defaultCdromOptions(options, vm));
   const [hadNetwork, hasNetwork] = [
-    configuredDrives.some(isNetworkOption),
+    startupOptions.some(isNetworkOption),
     options.some(isNetworkOption),
   ];
   if (hadNetwork && !hasNetwork) added.push({ name: 'nic', value: 'none' });
@@ -37,7 +37,7 @@ export function withDefaultDevices(
 
 function replacesCdrom({ name, value }: CommandOption): boolean {
   if (name !== 'device' && name !== 'global') return false;
-  const driver = Settings.read(value ?? '', 'driver').get('driver') ?? value?.split('.')[0];
+  const driver = OptionSettings.read(value ?? '', 'driver').get('driver') ?? value?.split('.')[0];
   return CDROM_REPLACING_DRIVERS.test(driver ?? '');
 }
 
@@ -48,13 +48,13 @@ function isNetworkOption({ name }: CommandOption): boolean {
 /** Nothing if the drive has an option already, as it does once a disc is inserted. */
 function defaultCdromOptions(options: readonly CommandOption[], vm: VmDefinition): CommandOption[] {
   const names = new DriveNamer(vm.machine);
-  const configuredDrives = options
+  const configuredDriveNames = options
     .flatMap((option) => driveSettings(option) ?? [])
     .map((d) => names.next(d));
   return vm.drives
-    .filter(({ name }) => /^ide\d+-cd\d+$/.test(name) && !configuredDrives.includes(name))
+    .filter(({ name }) => /^ide\d+-cd\d+$/.test(name) && !configuredDriveNames.includes(name))
     .map(({ name }) => ({
       name: 'drive',
-      value: String(Settings.of(interfaceSettingsOf(name), false)),
+      value: String(OptionSettings.of(interfaceSettingsOf(name), false)),
     }));
 }

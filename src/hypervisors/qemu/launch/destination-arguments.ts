@@ -6,8 +6,8 @@
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
@@ -46,16 +46,18 @@ export interface DestinationArgumentInputs {
 
 export async function destinationArguments(inputs: DestinationArgumentInputs): Promise<string[]> {
   const { qmp, vm, args, workingDirectory } = inputs;
-  const plugged: DeviceDefinition[] = [];
-  for (const device of vm.devices) if (await isHotPlugged(qmp, device)) plugged.push(device);
+  const hotPluggedDefinitions: DeviceDefinition[] = [];
+  for (const device of vm.devices)
+    if (await isHotPlugged(qmp, device)) hotPluggedDefinitions.push(device);
   const configured = readCommandLine(args).map(withoutDropCacheSetting);
-  const stillPluggedOptions = withoutUnpluggedDevices(configured, vm, plugged);
+  const stillPluggedOptions = withoutUnpluggedDevices(configured, vm, hotPluggedDefinitions);
   const initialOptions =
     stillPluggedOptions.length < configured.length
       ? await withDeviceAddresses(qmp, stillPluggedOptions, vm)
       : stillPluggedOptions;
   const hotPluggedDevices: PluggedDevice[] = [];
-  for (const device of plugged) hotPluggedDevices.push(await readDeviceSettings(qmp, device));
+  for (const device of hotPluggedDefinitions)
+    hotPluggedDevices.push(await readDeviceSettings(qmp, device));
   hotPluggedDevices.forEach(refuseBuslessDevice);
   const networks = withCurrentNetdevs(initialOptions, hotPluggedDevices, inputs);
   const objects = await memoryModuleBackendOptions(
@@ -101,17 +103,17 @@ function optionIdsOf(
   impliedKey: string,
 ): ReadonlySet<string> {
   const values = options.flatMap((option) => (option.name === name ? [option.value ?? ''] : []));
-  return new Set(values.flatMap((value) => Settings.read(value, impliedKey).get('id') ?? []));
+  return new Set(values.flatMap((value) => OptionSettings.read(value, impliedKey).get('id') ?? []));
 }
 
 /** Drops unplugged devices, even when a hot-plugged device has reused the id. */
 function withoutUnpluggedDevices(
   options: readonly CommandOption[],
   vm: VmDefinition,
-  plugged: readonly DeviceDefinition[],
+  hotPluggedDefinitions: readonly DeviceDefinition[],
 ): readonly CommandOption[] {
   const paths = devicePaths(options, vm);
-  const coldPluggedDevices = vm.devices.filter((device) => !plugged.includes(device));
+  const coldPluggedDevices = vm.devices.filter((device) => !hotPluggedDefinitions.includes(device));
   const initialPaths = new Set(coldPluggedDevices.map(({ path }) => path));
   return options.filter((option) => {
     const path = paths.get(option);
@@ -127,7 +129,7 @@ function withCurrentNetdevs(
 ): readonly CommandOption[] {
   const configured = optionIdsOf(options, 'netdev', 'type');
   const remainingOptions = options.filter(({ name, value }) => {
-    const id = name === 'netdev' ? Settings.read(value ?? '', 'type').get('id') : null;
+    const id = name === 'netdev' ? OptionSettings.read(value ?? '', 'type').get('id') : null;
     return id === null || networks.some((network) => network.id === id);
   });
   const missingNetdevIds = hotPluggedDevices.flatMap(({ settings }) => {
@@ -155,7 +157,7 @@ function withNodesOfDevices(
     const path = paths.get(option);
     const drive = drives.find(({ name }) => name === path || name.startsWith(`${path}/`));
     if (drive === undefined) return option;
-    const settings = Settings.read(option.value ?? '', 'driver');
+    const settings = OptionSettings.read(option.value ?? '', 'driver');
     const node = drive.medium === null ? null : ensureNodeName(drive.medium, nodes);
     if (settings.get('drive') === node) return option;
     return { name: 'device', value: String(settings.with({ drive: node })) };
@@ -186,7 +188,7 @@ function withVersionedMachineType(
 ): readonly CommandOption[] {
   const types = options.flatMap(({ name, value }) => {
     const isMachine = name === 'machine' || name === 'M';
-    return isMachine ? [Settings.read(value ?? '', 'type').get('type')] : [];
+    return isMachine ? [OptionSettings.read(value ?? '', 'type').get('type')] : [];
   });
   if (types.findLast((type) => type !== null) === machine) return options;
   return [...options, { name: 'machine', value: `type=${machine}` }];

@@ -12,9 +12,9 @@ import { asGuestCpu, type GuestCpu } from '../cpu/guest-cpu.ts';
 import { asPermissions, type SourcePermissions } from '../host-files/directories.ts';
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
-import { type Attachment, parseAttachments } from '../network/attachment.ts';
+import { parseAttachments, type TapAttachment } from '../network/attachment.ts';
 import { ATTACHMENTS_EXPECTATION } from '../network/source-warnings.ts';
-import { plainTaps } from '../network/tap-options.ts';
+import { withPlainTaps } from '../network/tap-options.ts';
 import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
 import { asTpmParameters, type TpmParameters } from '../tpm/parameters.ts';
 
@@ -41,7 +41,7 @@ export interface DestinationParameters {
   readonly confinement: Confinement;
   readonly pidFile: string | null;
   readonly permissions: SourcePermissions;
-  readonly taps: readonly Attachment[];
+  readonly taps: readonly TapAttachment[];
   /** Null if the source runs an older release, which sends only the command line. */
   readonly vm: VmDefinition | null;
   /**
@@ -66,7 +66,7 @@ export function readDestinationParameters(
   // If the source described its tap interfaces, drop its network scripts, because this host sets
   // the taps up itself. Otherwise the scripts stay in the arguments, and `checkPeerArguments`
   // refuses them.
-  const args = taps === null ? argv : writeCommandLine(plainTaps(readCommandLine(argv)));
+  const args = taps === null ? argv : writeCommandLine(withPlainTaps(readCommandLine(argv)));
   const { folder, sharedDisks, pidFile } = launch;
   return {
     args: checkPeerArguments(args),

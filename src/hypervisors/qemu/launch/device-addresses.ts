@@ -3,7 +3,7 @@
  * free one, so after an unplug the remaining devices would shift on the destination and no longer
  * match the guest's state.
  */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { deviceIdOf, type VmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { devicePaths } from './device-paths.ts';
@@ -55,7 +55,7 @@ async function withExtraDeviceSettings(
   for (const option of options) {
     const path = paths.get(option);
     const extraSettings = path === undefined ? {} : await settingsAt(path);
-    const value = String(Settings.read(option.value ?? '', 'driver').with(extraSettings));
+    const value = String(OptionSettings.read(option.value ?? '', 'driver').with(extraSettings));
     changed.push(Object.keys(extraSettings).length === 0 ? option : { ...option, value });
   }
   return changed;

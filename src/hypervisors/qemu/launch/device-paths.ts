@@ -1,5 +1,5 @@
 /** The paths of command-line devices in QEMU's object tree: by id, or else numbered in order of creation. */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
 import { driveSettings } from './drive-names.ts';
 
@@ -20,7 +20,7 @@ export function devicePaths(
     if (driveSettings(option)?.get('if') === 'virtio') virtioDriveCount += 1;
     if (option.name !== 'device') continue;
     const value = option.value ?? '';
-    const settings = Settings.read(value, 'driver');
+    const settings = OptionSettings.read(value, 'driver');
     const id = settings.get('id');
     if (id !== null) paths.set(option, `/machine/peripheral/${id}`);
     else

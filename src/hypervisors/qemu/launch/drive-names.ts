@@ -1,5 +1,5 @@
 /** QEMU's default names for drives without an id, derived from interface, bus and unit. */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 
 /** Shorthand drive options and their `-drive` equivalents. */
 const DRIVE_SHORTHANDS: ReadonlyMap<string, Readonly<Record<string, string>>> = new Map([
@@ -18,11 +18,11 @@ const DRIVE_SHORTHANDS: ReadonlyMap<string, Readonly<Record<string, string>>> = 
 const SCSI_UNITS_PER_BUS = 7;
 
 /** The settings of a `-drive` or of a shorthand such as `-hda`. Null for every other option. */
-export function driveSettings({ name, value }: CommandOption): Settings | null {
-  if (name === 'drive') return Settings.read(value ?? '', 'file');
-  const short = DRIVE_SHORTHANDS.get(name);
-  if (short === undefined || value === null) return null;
-  return Settings.of({ ...short, file: value }, false);
+export function driveSettings({ name, value }: CommandOption): OptionSettings | null {
+  if (name === 'drive') return OptionSettings.read(value ?? '', 'file');
+  const shorthandSettings = DRIVE_SHORTHANDS.get(name);
+  if (shorthandSettings === undefined || value === null) return null;
+  return OptionSettings.of({ ...shorthandSettings, file: value }, false);
 }
 
 /** Numbers the drives of one command line in its order. */
@@ -34,24 +34,24 @@ export class DriveNamer {
     this.#ideUnitsPerBus = machine.startsWith('pc-q35') ? 1 : 2;
   }
 
-  next(drive: Settings): string {
+  next(drive: OptionSettings): string {
     const kind = drive.get('if') ?? 'ide';
-    const units = this.#unitsOf(kind);
+    const unitsPerBus = this.#unitsPerBusOf(kind);
     const index = Number(drive.get('index') ?? Number.NaN);
     let bus = Number(drive.get('bus') ?? 0);
     let unit = Number(drive.get('unit') ?? Number.NaN);
-    if (!Number.isNaN(index)) [bus, unit] = [Math.floor(index / units), index % units];
+    if (!Number.isNaN(index)) [bus, unit] = [Math.floor(index / unitsPerBus), index % unitsPerBus];
     const hasExplicitUnit = !Number.isNaN(unit);
     if (!hasExplicitUnit) unit = 0;
     while (!hasExplicitUnit && this.#takenAddresses.has(`${kind} ${bus} ${unit}`)) {
       unit += 1;
-      if (unit >= units) [bus, unit] = [bus + 1, 0];
+      if (unit >= unitsPerBus) [bus, unit] = [bus + 1, 0];
     }
     this.#takenAddresses.add(`${kind} ${bus} ${unit}`);
     return drive.get('id') ?? defaultDriveName(kind, bus, unit, drive.get('media') === 'cdrom');
   }
 
-  #unitsOf(kind: string): number {
+  #unitsPerBusOf(kind: string): number {
     if (kind === 'ide') return this.#ideUnitsPerBus;
     return kind === 'scsi' ? SCSI_UNITS_PER_BUS : Number.POSITIVE_INFINITY;
   }

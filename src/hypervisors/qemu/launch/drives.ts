@@ -1,6 +1,6 @@
 /** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { DriveDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
 import { stillOpensMedium } from './block-nodes.ts';
@@ -42,7 +42,7 @@ export function withCurrentDriveMedia(
 }
 
 function holdsMedium(
-  settings: Settings,
+  settings: OptionSettings,
   medium: MediumDefinition | null,
   workingDirectory: string,
 ): boolean {
@@ -59,10 +59,10 @@ function holdsMedium(
 }
 
 function hotPluggedDriveOption({ name, medium }: DriveDefinition): CommandOption {
-  return driveOption(Settings.of(interfaceSettingsOf(name), false), medium);
+  return driveOption(OptionSettings.of(interfaceSettingsOf(name), false), medium);
 }
 
-function driveOption(settings: Settings, medium: MediumDefinition | null): CommandOption {
+function driveOption(settings: OptionSettings, medium: MediumDefinition | null): CommandOption {
   if (medium === null) return { name: 'drive', value: String(settings) };
   const { file, format, isReadOnly, isDirect } = medium;
   const isCdrom = settings.get('media') === 'cdrom';

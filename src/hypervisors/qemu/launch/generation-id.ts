@@ -2,7 +2,7 @@
  * Preserves the VM generation id. A `vmgenid` device generates a new id at each start, which would
  * tell the guest that it was cloned or restored.
  */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
@@ -17,7 +17,7 @@ export async function withGenerationId(
   if (!vm.devices.some(({ type }) => type === VMGENID_DRIVER)) return options;
   const { guid } = await qmp.ask<{ readonly guid: string }>('query-vm-generation-id');
   return options.map((option) => {
-    const settings = Settings.read(option.value ?? '', 'driver');
+    const settings = OptionSettings.read(option.value ?? '', 'driver');
     if (option.name !== 'device' || settings.get('driver') !== VMGENID_DRIVER) return option;
     return { ...option, value: String(settings.with({ guid })) };
   });

@@ -10,7 +10,7 @@ import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
-import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
+import { confinementOf, expectConfinementSupport } from '../confinement/confinement.ts';
 import { withCurrentDisplays } from '../consoles/listening.ts';
 import { passwordWarnings } from '../consoles/passwords.ts';
 import { filesCreatedByQemu } from '../host-files/created-files.ts';
@@ -60,7 +60,7 @@ export async function describeLaunch(
     warnings,
   });
   const confinement = await confinementOf(pid);
-  expectConfinement(confinement, warnings);
+  expectConfinementSupport(confinement, warnings);
   const pidFile = pidFileOf(pid) ?? placedPidFile;
   const files = [
     ...filesCreatedByQemu(args),

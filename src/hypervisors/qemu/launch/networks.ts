@@ -1,6 +1,6 @@
 /** The host-side backends of a VM's NICs. */
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { tapOptions } from '../network/tap-options.ts';
@@ -14,7 +14,7 @@ export interface NetworkBackend {
   /** QEMU's backend type, such as `tap` or `user`. */
   readonly type: string;
   /** The settings that `info network` prints. */
-  readonly settings: Settings;
+  readonly settings: OptionSettings;
   readonly queues: number;
 }
 
@@ -30,7 +30,7 @@ export async function readNetworkBackends(qmp: QmpClient): Promise<readonly Netw
     const [, id = '', type = '', settings = ''] = line;
     const queues = lines.filter(([, other]) => other === id);
     if (queues[0] !== line) return [];
-    return [{ id, type, settings: Settings.read(settings, 'info'), queues: queues.length }];
+    return [{ id, type, settings: OptionSettings.read(settings, 'info'), queues: queues.length }];
   });
   // Names that QEMU generates contain an increasing number, which gives their order.
   const autoNamedNetworks = found
@@ -68,18 +68,21 @@ export function hotPluggedNetdevOption(
   pid: number,
 ): CommandOption {
   const network = networks.find((each) => each.id === id);
-  const { type, settings } = network ?? { type: 'unknown', settings: Settings.of({}) };
+  const { type, settings } = network ?? { type: 'unknown', settings: OptionSettings.of({}) };
   if (type === 'tap') {
     const vhost = descriptorLinks(pid).includes('/dev/vhost-net') ? 'on' : null;
     const queues = network !== undefined && network.queues > 1 ? network.queues : null;
-    const plain = Settings.of({ type, id, script: 'no', downscript: 'no' }, false);
-    const value = plain.with({ vhost, queues });
+    const scriptlessTapSettings = OptionSettings.of(
+      { type, id, script: 'no', downscript: 'no' },
+      false,
+    );
+    const value = scriptlessTapSettings.with({ vhost, queues });
     return { name: 'netdev', value: String(value) };
   }
   if (type === 'user') {
     const net = `${settings.get('net')}/24`;
     const restrict = settings.get('restrict') ?? 'off';
-    return { name: 'netdev', value: String(Settings.of({ type, id, net, restrict }, false)) };
+    return { name: 'netdev', value: String(OptionSettings.of({ type, id, net, restrict }, false)) };
   }
   const what = `network ${id} (${type}) was added while the VM ran, and cannot be recreated at the destination`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {

@@ -56,7 +56,7 @@ export async function readDeviceSettings(
     properties.map(({ name }) => getProperty(name).catch(nullIfRefused)),
   );
   properties.forEach((property, index) => {
-    const value = settingOf(property, values[index]);
+    const value = deviceOptionValueOf(property, values[index]);
     if (value === undefined) return;
     settings[property.name] = value;
     if (property.type.startsWith('link<')) objects.push(String(value));
@@ -66,7 +66,7 @@ export async function readDeviceSettings(
 }
 
 /** A property's value in `-device` syntax. Undefined when the property should be omitted. */
-function settingOf(property: DeviceProperty, value: unknown): unknown {
+function deviceOptionValueOf(property: DeviceProperty, value: unknown): unknown {
   const { name, type } = property;
   if (value === null || value === property['default-value'] || DERIVED_PROPERTIES.has(name))
     return undefined;

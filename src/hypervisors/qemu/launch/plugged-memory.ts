@@ -1,7 +1,7 @@
 /** Command-line options for memory that was hot-plugged into a VM. */
 
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 /**
@@ -32,7 +32,7 @@ export async function memoryBackendOption(
   const settings = Object.fromEntries(propertyEntries.filter(([, value]) => value !== null));
   // QEMU accepts `hugetlbsize` only with `hugetlb=on`.
   if (settings['hugetlb'] !== 'on') delete settings['hugetlbsize'];
-  const value = Settings.of({ 'qom-type': type, id, ...settings }, false);
+  const value = OptionSettings.of({ 'qom-type': type, id, ...settings }, false);
   return { name: 'object', value: String(value) };
 }
 

@@ -1,8 +1,8 @@
 /** A command line with one disk's file replaced by the image that holds the disk now. */
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { configuredNodes, nodeSettings, reachableNodes } from './block-nodes.ts';
@@ -32,8 +32,8 @@ export function findBackingFiles(options: readonly CommandOption[]): readonly st
     .flatMap((text) => nodes.get(text)?.texts() ?? text);
 }
 
-function parseJsonFilename(text: string): readonly Settings[] {
-  return text.startsWith('json:') ? [Settings.read(text.slice(5), 'driver')] : [];
+function parseJsonFilename(text: string): readonly OptionSettings[] {
+  return text.startsWith('json:') ? [OptionSettings.read(text.slice(5), 'driver')] : [];
 }
 
 export function withReplacedImage(

@@ -5,8 +5,8 @@
 import { DwcpError } from '../../../util/errors.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import {
@@ -36,7 +36,7 @@ export function withSharedRam(args: readonly string[], pid: number | null): read
   const [main] = ramParts(args, pid);
   const machineOptions = options.filter(({ name }) => name === 'machine' || name === 'M');
   const typeNames = machineOptions.flatMap(
-    ({ value }) => Settings.read(value ?? '', 'type').get('type') ?? [],
+    ({ value }) => OptionSettings.read(value ?? '', 'type').get('type') ?? [],
   );
   const type = typeNames.at(-1) ?? 'pc';
   // Only these machines are known to call their RAM `pc.ram`.
@@ -53,7 +53,7 @@ export function withSharedRam(args: readonly string[], pid: number | null): read
   };
   return writeCommandLine([
     ...shared.filter(({ name }) => name !== 'mem-path'),
-    { name: 'object', value: String(Settings.of(backend, false)) },
+    { name: 'object', value: String(OptionSettings.of(backend, false)) },
     { name: 'machine', value: 'memory-backend=pc.ram' },
   ]);
 }
@@ -63,7 +63,7 @@ function withSharedBackend(
   ramBackendIds: ReadonlySet<string>,
   pid: number | null,
 ): CommandOption {
-  const settings = Settings.read(option.value ?? '', 'qom-type');
+  const settings = OptionSettings.read(option.value ?? '', 'qom-type');
   const id = settings.get('id') ?? '';
   const part = ramPartOf(settings, pid);
   if (!ramBackendIds.has(id) || part === null) {
@@ -86,8 +86,8 @@ function memfdBackendSettings(
   isJson: boolean,
 ): Readonly<Record<string, unknown>> {
   const on = isJson ? true : 'on';
-  const huge = hugePageBytes === 0 ? {} : { hugetlb: on, hugetlbsize: hugePageBytes };
-  return { 'qom-type': 'memory-backend-memfd', share: on, ...huge };
+  const hugetlbSettings = hugePageBytes === 0 ? {} : { hugetlb: on, hugetlbsize: hugePageBytes };
+  return { 'qom-type': 'memory-backend-memfd', share: on, ...hugetlbSettings };
 }
 
 function sharedRamUnavailableError(why: string): DwcpError {

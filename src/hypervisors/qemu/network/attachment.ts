@@ -6,7 +6,7 @@ import type { VlanRange } from '../../vmm/host/iproute.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 
 /** Where a setting is null, the host that creates the tap keeps its own default. */
-export interface Attachment {
+export interface TapAttachment {
   /** The id of QEMU's network backend. */
   readonly id: string;
   /** The interface's name. */
@@ -82,12 +82,12 @@ export const DWCP_MACVTAP_NAME_PATTERN: RegExp = /^dwcp[0-9a-f]{8}$/;
 
 const TAPS_MAX = 256;
 export const QUEUES_MAX = 256;
-export const EXTRAS_MAX = 64;
+export const TAP_EXTRAS_MAX = 64;
 export const TEXT_LENGTH_MAX = 255;
 export const INTERFACE_NAME_PATTERN: RegExp = /^\w[\w.@+-]{0,14}$/;
 
 /** A tap that is down and connected to nothing. */
-export function unconnectedAttachment(id: string): Attachment {
+export function unconnectedAttachment(id: string): TapAttachment {
   const unset = { name: null, queues: null, mtu: null, address: null, txQueueLength: null };
   const unconnected = { isPersistent: false, isUp: false, bridge: null, macvtap: null };
   return { id, ...unset, ...unconnected, flags: [], alias: null, extras: [] };
@@ -136,7 +136,7 @@ const portSchema: z.ZodType<BridgePort> = z.object({
     .max(8192),
 });
 
-export const attachmentSchema: z.ZodType<Attachment> = z.object({
+export const attachmentSchema: z.ZodType<TapAttachment> = z.object({
   id: text,
   name: interfaceNameSchema.nullable(),
   isPersistent: z.boolean(),
@@ -149,7 +149,7 @@ export const attachmentSchema: z.ZodType<Attachment> = z.object({
   alias: text.nullable(),
   bridge: portSchema.nullable(),
   macvtap: z.object({ parent: interfaceNameSchema, mode: z.enum(MACVTAP_MODES) }).nullable(),
-  extras: z.array(z.object({ kind: text, value: text })).max(EXTRAS_MAX),
+  extras: z.array(z.object({ kind: text, value: text })).max(TAP_EXTRAS_MAX),
 });
 
 /** All that releases before 0.2.0 send and understand of a tap. */
@@ -161,7 +161,7 @@ export interface LegacyTapDescription {
 
 const legacyTapSchema = z
   .object({ id: text, isUp: z.boolean(), bridge: interfaceNameSchema.nullable() })
-  .transform(({ id, isUp, bridge }): Attachment => {
+  .transform(({ id, isUp, bridge }): TapAttachment => {
     return {
       ...unconnectedAttachment(id),
       isUp,
@@ -169,17 +169,17 @@ const legacyTapSchema = z
     };
   });
 
-export function legacyTapDescriptionOf({ id, isUp, bridge }: Attachment): LegacyTapDescription {
+export function legacyTapDescriptionOf({ id, isUp, bridge }: TapAttachment): LegacyTapDescription {
   return { id, isUp, bridge: bridge?.name ?? null };
 }
 
 /** The taps that a source describes, or null if it describes none. Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
 export function parseAttachments(
   launch: Readonly<Record<string, unknown>>,
-): readonly Attachment[] | null {
+): readonly TapAttachment[] | null {
   const { attachments, taps } = launch;
   if (attachments === undefined && taps === undefined) return null;
-  const schema: z.ZodType<Attachment> =
+  const schema: z.ZodType<TapAttachment> =
     attachments === undefined ? legacyTapSchema : attachmentSchema;
   const checked = z
     .array(schema)
@@ -193,6 +193,6 @@ export function parseAttachments(
   });
 }
 
-export function formatTapExtra({ kind, value }: UnsupportedTapState): string {
+export function formatUnsupportedTapState({ kind, value }: UnsupportedTapState): string {
   return `${kind} ${value}`;
 }

@@ -2,9 +2,9 @@
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { DwcpError } from '../../../util/errors.ts';
-import { Settings } from '../../vmm/command-line.ts';
+import { OptionSettings } from '../../vmm/command-line.ts';
 import { linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
-import { type Attachment, parseAttachments } from './attachment.ts';
+import { parseAttachments, type TapAttachment } from './attachment.ts';
 import { readAttachments } from './read-attachments.ts';
 
 type Launch = Readonly<Record<string, unknown>>;
@@ -13,7 +13,7 @@ type Launch = Readonly<Record<string, unknown>>;
 export async function checkTapsUnchanged(vm: string, launch: Launch, pid: number): Promise<void> {
   const described = namedAttachments(launch);
   const backends = described.map(({ id, name, queues }) => {
-    return { id, settings: Settings.of({ ifname: name }), queues: queues ?? 1 };
+    return { id, settings: OptionSettings.of({ ifname: name }), queues: queues ?? 1 };
   });
   const currentAttachments = await readAttachments(backends, pid);
   const changed = described.find(
@@ -38,13 +38,13 @@ export function checkTapsInSysfs(vm: string, launch: Launch): void {
   }
 }
 
-function namedAttachments(launch: Launch): readonly Attachment[] {
+function namedAttachments(launch: Launch): readonly TapAttachment[] {
   const { attachments } = launch;
   if (!Array.isArray(attachments) || attachments.length === 0) return [];
   return (parseAttachments(launch) ?? []).filter(({ name }) => name !== null);
 }
 
-function tapChangedError(vm: string, { id, name }: Attachment): DwcpError {
+function tapChangedError(vm: string, { id, name }: TapAttachment): DwcpError {
   const what = `"${vm}" changed during the migration: the interface ${name} of network ${id} has other settings now`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Migrate it again, and leave its interfaces unchanged meanwhile.',

@@ -2,15 +2,15 @@
 import { writeFileSync } from 'node:fs';
 import {
   type Command,
-  iproute,
-  type Link,
+  type IpLink,
   linkInfoDataOf,
   type PortVlans,
   queryIprouteJson,
+  runIproute,
   type VlanRange,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
-import type { Attachment, BridgePort, LinkFlag } from './attachment.ts';
+import type { BridgePort, LinkFlag, TapAttachment } from './attachment.ts';
 import { incompatibleNetworkError } from './plan.ts';
 import { portSettingsOf } from './read-attachments.ts';
 
@@ -21,7 +21,7 @@ const FLAG_ARGS: Readonly<Record<LinkFlag, readonly string[]>> = {
 };
 
 /** The interface comes up last, so that no frame passes before its isolation and VLANs hold. */
-export async function configureInterface(name: string, wanted: Attachment): Promise<void> {
+export async function configureInterface(name: string, wanted: TapAttachment): Promise<void> {
   const { bridge, macvtap } = wanted;
   const link = await readLink(name);
   const wasUp = link.flags.includes('UP');
@@ -45,7 +45,7 @@ export async function configureInterface(name: string, wanted: Attachment): Prom
  * The changes that draw the VM's traffic to this host. Made any earlier than the VM's arrival, they
  * would cut its neighbours here off from it while it still runs at the source.
  */
-export function arrivalCommands(name: string, wanted: Attachment): readonly Command[] {
+export function arrivalCommands(name: string, wanted: TapAttachment): readonly Command[] {
   const entries = (wanted.bridge?.staticEntries ?? []).map(({ mac, vlan, isSticky }) => [
     ...['bridge', 'fdb', 'replace', mac, 'dev', name, 'master', 'static'],
     ...(vlan === null ? [] : ['vlan', String(vlan)]),
@@ -56,7 +56,7 @@ export function arrivalCommands(name: string, wanted: Attachment): readonly Comm
   return [...entries, ...linkUpCommands].map((argv) => ({ argv }));
 }
 
-function linkChangeArgs(wanted: Attachment, link: Link): readonly string[] {
+function linkChangeArgs(wanted: TapAttachment, link: IpLink): readonly string[] {
   const argsIfChanged = (
     key: string,
     value: string | number | null,
@@ -101,7 +101,7 @@ async function configurePort(name: string, id: string, port: BridgePort): Promis
     name,
   );
   for (const args of vlanChangeArgs(current, port.vlans)) {
-    await iproute('bridge', 'vlan', ...args, 'dev', name);
+    await runIproute('bridge', 'vlan', ...args, 'dev', name);
   }
 }
 
@@ -115,14 +115,14 @@ export function vlanChangeArgs(
   current: readonly VlanRange[],
   wanted: readonly VlanRange[],
 ): readonly (readonly string[])[] {
-  const vid = ({ first, last }: VlanRange): readonly string[] => [
+  const vidArgs = ({ first, last }: VlanRange): readonly string[] => [
     'vid',
     first === last ? String(first) : `${first}-${last}`,
   ];
   return [
-    ...current.map((range) => ['del', ...vid(range)]),
+    ...current.map((range) => ['del', ...vidArgs(range)]),
     ...wanted.map((range) => [
-      ...['add', ...vid(range)],
+      ...['add', ...vidArgs(range)],
       ...(range.isPvid ? ['pvid'] : []),
       ...(range.isUntagged ? ['untagged'] : []),
     ]),
@@ -139,10 +139,10 @@ function disableHostIpv6(name: string): void {
 }
 
 async function ipLinkSet(name: string, args: readonly string[]): Promise<void> {
-  if (args.length > 0) await iproute('ip', 'link', 'set', 'dev', name, ...args);
+  if (args.length > 0) await runIproute('ip', 'link', 'set', 'dev', name, ...args);
 }
 
-async function readLink(name: string): Promise<Link> {
-  const [link] = await queryIprouteJson<Link>('ip', '-d', 'link', 'show', 'dev', name);
-  return link as Link; // `ip` fails for an interface that does not exist.
+async function readLink(name: string): Promise<IpLink> {
+  const [link] = await queryIprouteJson<IpLink>('ip', '-d', 'link', 'show', 'dev', name);
+  return link as IpLink; // `ip` fails for an interface that does not exist.
 }

@@ -6,26 +6,26 @@
 import { DwcpError } from '../../../util/errors.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { VlanRange } from '../../vmm/host/iproute.ts';
 import {
-  type Attachment,
   attachmentSchema,
   BRIDGE_PORT_FLAGS,
   type BridgePort,
   defaultBridgePort,
   HOOK_ALIAS_PREFIX,
+  type TapAttachment,
   unconnectedAttachment,
 } from './attachment.ts';
-import { plainTaps, rewriteTaps, type TapOption, tapOptions } from './tap-options.ts';
+import { rewriteTaps, type TapOption, tapOptions, withPlainTaps } from './tap-options.ts';
 
 export interface DefinedTaps {
   /** The arguments in QEMU's own terms, with plain taps. */
   readonly args: readonly string[];
-  readonly attachments: readonly Attachment[];
+  readonly attachments: readonly TapAttachment[];
 }
 
 const PORT_KEYS = ['vlan', 'trunk', ...BRIDGE_PORT_FLAGS];
@@ -41,10 +41,10 @@ export function parseDefinedTaps(args: readonly string[]): DefinedTaps {
   const qemuOptions = rewriteTaps(options, ({ settings }) =>
     settings.without((key) => DWCP_ONLY_KEYS.includes(key)),
   );
-  return { args: writeCommandLine(plainTaps(qemuOptions)), attachments };
+  return { args: writeCommandLine(withPlainTaps(qemuOptions)), attachments };
 }
 
-function attachmentOf(tap: TapOption, options: readonly CommandOption[]): Attachment {
+function attachmentOf(tap: TapOption, options: readonly CommandOption[]): TapAttachment {
   const { id } = tap;
   const settings = tap.settings.flat();
   const [parent, hookLabel, mtu] = [
@@ -113,12 +113,12 @@ function bridgePortOf(tap: TapOption, bridge: string): BridgePort {
 function nicMacOf({ id, settings }: TapOption, options: readonly CommandOption[]): string | null {
   const nic = options
     .filter(({ name }) => name === 'device')
-    .map(({ value }) => Settings.read(value ?? '', 'driver'))
+    .map(({ value }) => OptionSettings.read(value ?? '', 'driver'))
     .find((device) => device.get('netdev') === id);
   return (nic ?? settings).get('mac')?.toLowerCase().replaceAll('-', ':') ?? null;
 }
 
-function hasSetting(settings: Settings, key: string): boolean {
+function hasSetting(settings: OptionSettings, key: string): boolean {
   return settings.get(key) !== null || settings.isOn(key);
 }
 

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { closeSync, openSync, rmSync } from 'node:fs';
 import { sockets } from '../../../native/sockets.ts';
-import { type Link, queryIprouteJson, runProgram } from '../../vmm/host/iproute.ts';
+import { type IpLink, queryIprouteJson, runProgram } from '../../vmm/host/iproute.ts';
 import { charDeviceNumberAt, macvtapDeviceNumber } from './open-interfaces.ts';
 
 export interface TapRequest {
@@ -24,7 +24,7 @@ export class TapDeviceOpener {
 
   /** Creates the tap unless it exists. A tap created here vanishes with its last descriptor. */
   tap(request: TapRequest): OpenInterface {
-    const queues = this.#openTimes('/dev/net/tun', request.queues);
+    const queues = this.#openQueueFds('/dev/net/tun', request.queues);
     let { name } = request;
     for (const fd of queues) {
       name = sockets.attachTap(fd, name, request.isMultiqueue, request.hasVnetHeader);
@@ -32,8 +32,8 @@ export class TapDeviceOpener {
     return { name, queues };
   }
 
-  async macvtap(name: string, count: number): Promise<OpenInterface> {
-    const [{ ifindex } = { ifindex: 0 }] = await queryIprouteJson<Link>(
+  async openMacvtap(name: string, count: number): Promise<OpenInterface> {
+    const [{ ifindex } = { ifindex: 0 }] = await queryIprouteJson<IpLink>(
       'ip',
       'link',
       'show',
@@ -44,14 +44,14 @@ export class TapDeviceOpener {
     if (device === '') throw new Error(`/sys/class/net does not show the macvtap ${name}`);
     const defaultPath = `/dev/tap${ifindex}`;
     if (charDeviceNumberAt(defaultPath) === device)
-      return { name, queues: this.#openTimes(defaultPath, count) };
+      return { name, queues: this.#openQueueFds(defaultPath, count) };
     // Interface indexes repeat between network namespaces, so that node may be another macvtap's.
     const privateDevicePath = `/dev/dwcp-tap-${randomBytes(4).toString('hex')}`;
     try {
       await runProgram({
         argv: ['mknod', '-m', '600', privateDevicePath, 'c', ...device.split(':')],
       });
-      return { name, queues: this.#openTimes(privateDevicePath, count) };
+      return { name, queues: this.#openQueueFds(privateDevicePath, count) };
     } finally {
       rmSync(privateDevicePath, { force: true });
     }
@@ -60,7 +60,7 @@ export class TapDeviceOpener {
   /** Empty if this host has no vhost-net. QEMU then reports that itself. */
   vhost(count: number): readonly number[] {
     try {
-      return this.#openTimes('/dev/vhost-net', count);
+      return this.#openQueueFds('/dev/vhost-net', count);
     } catch {
       return [];
     }
@@ -71,7 +71,7 @@ export class TapDeviceOpener {
     for (const fd of this.#openFds.splice(0)) closeSync(fd);
   }
 
-  #openTimes(path: string, count: number): readonly number[] {
+  #openQueueFds(path: string, count: number): readonly number[] {
     return Array.from({ length: count }, () => {
       const fd = openSync(path, 'r+');
       this.#openFds.push(fd);

@@ -3,16 +3,16 @@ import { readTextOrEmpty } from '../../vmm/find-process.ts';
 import {
   batchedOutputOf,
   findLinkByName,
-  type Link,
+  type IpLink,
   linkInfoDataOf,
   linkKindOf,
   queryIprouteJson,
 } from '../../vmm/host/iproute.ts';
 import {
   BRIDGE_PORT_FLAGS,
-  EXTRAS_MAX,
   HOOK_ALIAS_PREFIX,
   MACVTAP_MODES,
+  TAP_EXTRAS_MAX,
   TEXT_LENGTH_MAX,
   type UnsupportedTapState,
 } from './attachment.ts';
@@ -24,12 +24,12 @@ const FIREWALL_DUMP_COMMANDS: readonly (readonly string[])[] = [
   ['ebtables-save'],
 ];
 /** Port settings that dwcp does not carry, and that a plain port lacks or has as 0. */
-const UNCARRIED_PORT_SETTINGS = ['backup_port', 'backup_nhid', 'mcast_max_groups'];
+const UNMIGRATED_PORT_SETTINGS = ['backup_port', 'backup_nhid', 'mcast_max_groups'];
 
 /** The interface need not exist: firewall rules may name it all the same. */
 export async function readUnsupportedTapState(
   name: string,
-  links: readonly Link[],
+  links: readonly IpLink[],
 ): Promise<readonly UnsupportedTapState[]> {
   const link = findLinkByName(links, name);
   const readers =
@@ -43,50 +43,55 @@ export async function readUnsupportedTapState(
           readMulticastGroups,
         ];
   const read = await Promise.all([...readers, findFirewallRules].map((reader) => reader(name)));
-  const all = [...(link === undefined ? [] : linkExtras(link, links)), ...read.flat()];
+  const all = [...(link === undefined ? [] : unsupportedStateOfLink(link, links)), ...read.flat()];
   return all
-    .slice(0, EXTRAS_MAX)
-    .map(({ kind, value }) => createExtraSetting(kind, value.slice(0, TEXT_LENGTH_MAX)));
+    .slice(0, TAP_EXTRAS_MAX)
+    .map(({ kind, value }) => unsupportedTapState(kind, value.slice(0, TEXT_LENGTH_MAX)));
 }
 
-function createExtraSetting(kind: string, value: string): UnsupportedTapState {
+function unsupportedTapState(kind: string, value: string): UnsupportedTapState {
   return { kind, value };
 }
 
 /** Null for a macvtap that dwcp cannot recreate, and for any other interface. */
-export function macvtapOf(link: Link): { readonly parent: string; readonly mode: string } | null {
+export function macvtapOf(link: IpLink): { readonly parent: string; readonly mode: string } | null {
   const mode = String(linkInfoDataOf(link, 'mode'));
   const isRecreatable = linkKindOf(link) === 'macvtap' && MACVTAP_MODES.includes(mode);
   return isRecreatable && typeof link.link === 'string' ? { parent: link.link, mode } : null;
 }
 
-function linkExtras(link: Link, links: readonly Link[]): readonly UnsupportedTapState[] {
+function unsupportedStateOfLink(
+  link: IpLink,
+  links: readonly IpLink[],
+): readonly UnsupportedTapState[] {
   const { ifname, ifalias = '', master, linkinfo } = link;
   const extras: UnsupportedTapState[] = [];
   if (linkKindOf(link) !== 'tun' && macvtapOf(link) === null) {
     const parent = link.link ?? 'an interface of another network namespace';
     extras.push(
-      createExtraSetting(linkKindOf(link), `in ${linkInfoDataOf(link, 'mode')} mode on ${parent}`),
+      unsupportedTapState(linkKindOf(link), `in ${linkInfoDataOf(link, 'mode')} mode on ${parent}`),
     );
   }
   if (linkinfo?.info_slave_kind === 'bridge') {
     for (const [key, value] of Object.entries(linkinfo.info_slave_data ?? {})) {
-      const isSet = UNCARRIED_PORT_SETTINGS.includes(key) ? Boolean(value) : value === true;
+      const isSet = UNMIGRATED_PORT_SETTINGS.includes(key) ? Boolean(value) : value === true;
       if (isSet && !BRIDGE_PORT_FLAGS.includes(key))
-        extras.push(createExtraSetting('port setting', key));
+        extras.push(unsupportedTapState('port setting', key));
     }
   } else if (master !== undefined) {
-    extras.push(createExtraSetting(`${linkinfo?.info_slave_kind ?? 'unknown'} master`, master));
+    extras.push(unsupportedTapState(`${linkinfo?.info_slave_kind ?? 'unknown'} master`, master));
   }
-  if (link.xdp !== undefined) extras.push(createExtraSetting('program', 'XDP'));
+  if (link.xdp !== undefined) extras.push(unsupportedTapState('program', 'XDP'));
   if (ifalias.startsWith(HOOK_ALIAS_PREFIX))
-    extras.push(createExtraSetting('label', ifalias.slice(HOOK_ALIAS_PREFIX.length)));
+    extras.push(unsupportedTapState('label', ifalias.slice(HOOK_ALIAS_PREFIX.length)));
   for (const upper of links) {
-    if (upper.link === ifname) extras.push(createExtraSetting('stacked interface', upper.ifname));
+    if (upper.link === ifname) extras.push(unsupportedTapState('stacked interface', upper.ifname));
   }
   const isOn = (file: string): boolean => readTextOrEmpty(`/proc/sys/net/${file}`).trim() === '1';
-  if (isOn(`ipv4/conf/${ifname}/proxy_arp`)) extras.push(createExtraSetting('sysctl', 'proxy_arp'));
-  if (isOn(`ipv6/conf/${ifname}/proxy_ndp`)) extras.push(createExtraSetting('sysctl', 'proxy_ndp'));
+  if (isOn(`ipv4/conf/${ifname}/proxy_arp`))
+    extras.push(unsupportedTapState('sysctl', 'proxy_arp'));
+  if (isOn(`ipv6/conf/${ifname}/proxy_ndp`))
+    extras.push(unsupportedTapState('sysctl', 'proxy_ndp'));
   return extras;
 }
 
@@ -109,7 +114,7 @@ async function readStaticAddresses(name: string): Promise<readonly UnsupportedTa
     dynamic === true || /^fe80:(?::\w+){3,4}$/.test(local);
   return (link?.addr_info ?? [])
     .filter((address) => !isAutomatic(address))
-    .map(({ local, prefixlen }) => createExtraSetting('address', `${local}/${prefixlen}`));
+    .map(({ local, prefixlen }) => unsupportedTapState('address', `${local}/${prefixlen}`));
 }
 
 interface Route {
@@ -125,14 +130,14 @@ async function readStaticRoutes(name: string): Promise<readonly UnsupportedTapSt
     .filter(({ protocol }) => protocol !== 'kernel' && protocol !== 'ra')
     .map(({ dst, gateway, table }) => {
       const parts = [dst, gateway && `via ${gateway}`, table && `table ${table}`];
-      return createExtraSetting('route', parts.filter(Boolean).join(' '));
+      return unsupportedTapState('route', parts.filter(Boolean).join(' '));
     });
 }
 
 async function readPermanentNeighbours(name: string): Promise<readonly UnsupportedTapState[]> {
   const request = ['neighbour', 'show', 'dev', name, 'nud', 'permanent'];
   const all = await queryIprouteJson<{ dst: string; lladdr?: string }>('ip', ...request);
-  return all.map(({ dst, lladdr }) => createExtraSetting('neighbour', `${dst} lladdr ${lladdr}`));
+  return all.map(({ dst, lladdr }) => unsupportedTapState('neighbour', `${dst} lladdr ${lladdr}`));
 }
 
 /** The kernel's default qdiscs have the handle 0, and hold no filters. */
@@ -140,7 +145,7 @@ async function readCustomQdiscs(name: string): Promise<readonly UnsupportedTapSt
   // Plain text, because `tc -j` prints invalid JSON for several qdiscs.
   const text = await commandOutputOrEmpty(['tc', 'qdisc', 'show', 'dev', name]);
   return [...text.matchAll(/^qdisc (\S+) (?!0:)/gm)].map(([, kind = '']) =>
-    createExtraSetting('tc qdisc', kind),
+    unsupportedTapState('tc qdisc', kind),
   );
 }
 
@@ -148,13 +153,13 @@ async function readMulticastGroups(name: string): Promise<readonly UnsupportedTa
   const text = await commandOutputOrEmpty(['bridge', 'mdb', 'show']);
   return [...text.matchAll(/ port (\S+) grp (\S+).* permanent/g)]
     .filter(([, port]) => port === name)
-    .map(([, , group = '']) => createExtraSetting('multicast group', group));
+    .map(([, , group = '']) => unsupportedTapState('multicast group', group));
 }
 
 async function findFirewallRules(name: string): Promise<readonly UnsupportedTapState[]> {
   const texts = await Promise.all(FIREWALL_DUMP_COMMANDS.map(commandOutputOrEmpty));
-  const isNamed = texts.some((text) => parseRuleInterfaces(text).includes(name));
-  return isNamed ? [createExtraSetting('firewall rules for', name)] : [];
+  const isNamedInRules = texts.some((text) => parseRuleInterfaces(text).includes(name));
+  return isNamedInRules ? [unsupportedTapState('firewall rules for', name)] : [];
 }
 
 /** The names that a firewall's rules may match an interface by. nft quotes them, except in a hook's devices. */

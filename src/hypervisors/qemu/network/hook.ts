@@ -1,7 +1,11 @@
 /** The operator's network hook, which connects what dwcp cannot. A peer chooses neither the program nor its arguments. */
 
-import { type Command, type Link, runProgram } from '../../vmm/host/iproute.ts';
-import { type Attachment, formatTapExtra, type UnsupportedTapState } from './attachment.ts';
+import { type Command, type IpLink, runProgram } from '../../vmm/host/iproute.ts';
+import {
+  formatUnsupportedTapState,
+  type TapAttachment,
+  type UnsupportedTapState,
+} from './attachment.ts';
 import { readUnsupportedTapState } from './extras.ts';
 import { incompatibleNetworkError } from './plan.ts';
 
@@ -10,9 +14,9 @@ export type HookAction = 'check' | 'up' | 'arrived' | 'down';
 export class NetworkHook {
   readonly #command: readonly string[];
   readonly #vm: string;
-  readonly #attachment: Attachment;
+  readonly #attachment: TapAttachment;
 
-  private constructor(command: readonly string[], vm: string, attachment: Attachment) {
+  private constructor(command: readonly string[], vm: string, attachment: TapAttachment) {
     this.#command = command;
     this.#vm = vm;
     this.#attachment = attachment;
@@ -25,18 +29,18 @@ export class NetworkHook {
   static async of(
     command: readonly string[],
     vm: string,
-    attachment: Attachment,
-    links: readonly Link[],
+    attachment: TapAttachment,
+    links: readonly IpLink[],
   ): Promise<NetworkHook | null> {
     const { id, name, extras } = attachment;
     if (extras.length === 0) return null;
     const existingState = name === null ? [] : await readUnsupportedTapState(name, links);
     const missing = extras.filter(
-      (extra) => !existingState.some((each) => coversExtra(each, extra)),
+      (extra) => !existingState.some((each) => coversTapState(each, extra)),
     );
     if (missing.length === 0) return null;
     if (command.length === 0) {
-      const problem = `has ${missing.map(formatTapExtra).join(', ')}, which dwcp cannot recreate at the destination`;
+      const problem = `has ${missing.map(formatUnsupportedTapState).join(', ')}, which dwcp cannot recreate at the destination`;
       const hint =
         "Set network.hook in the destination's configuration (docs/how-to/networks.md), or put the VM on a Linux bridge.";
       throw incompatibleNetworkError(id, problem, hint);
@@ -51,7 +55,7 @@ export class NetworkHook {
     const env = {
       DWCP_VM: this.#vm,
       DWCP_NETDEV: id,
-      DWCP_EXTRAS: extras.map(formatTapExtra).join('\n'),
+      DWCP_EXTRAS: extras.map(formatUnsupportedTapState).join('\n'),
     };
     return { argv: [...this.#command, action, name], env };
   }
@@ -69,7 +73,7 @@ export class NetworkHook {
 }
 
 /** Each host has addresses of its own. A label asks for the hook every time. */
-function coversExtra(
+function coversTapState(
   existingState: UnsupportedTapState,
   { kind, value }: UnsupportedTapState,
 ): boolean {

@@ -13,35 +13,37 @@ export class InheritedNetworkArrival {
   constructor(pendingCommands: PendingCommands, qemu: QemuProcess) {
     this.#pendingCommands = pendingCommands;
     this.#qemu = qemu;
-    if (this.#isDue) onceIncomingVmLoaded(qemu, () => this.#arrive());
+    if (this.#hasArrivalCommands) onceIncomingVmLoaded(qemu, () => this.#runArrivalCommands());
   }
 
   /** Asks QEMU, because its events are lost while no agent listens. */
   poll(): void {
-    if (!this.#isDue) return;
+    if (!this.#hasArrivalCommands) return;
     this.#qemu.execute('query-status', {}, (answer) => {
       if (answer.ok && (answer.value as { status?: unknown }).status !== 'inmigrate')
-        this.#arrive();
+        this.#runArrivalCommands();
     });
   }
 
-  get #isDue(): boolean {
-    return this.#pendingCommands.inheritedArrivals.has(this.#qemu.reference.pid);
+  get #hasArrivalCommands(): boolean {
+    return this.#pendingCommands.inheritedArrivalKeysByPid.has(this.#qemu.reference.pid);
   }
 
-  #arrive(): void {
+  #runArrivalCommands(): void {
     const { pid, name } = this.#qemu.reference;
-    const key = this.#pendingCommands.inheritedArrivals.get(pid);
+    const key = this.#pendingCommands.inheritedArrivalKeysByPid.get(pid);
     if (key === undefined) return;
-    this.#pendingCommands.inheritedArrivals.delete(pid);
-    this.#pendingCommands.arrive(key).then(
+    this.#pendingCommands.inheritedArrivalKeysByPid.delete(pid);
+    this.#pendingCommands.runArrivalCommands(key).then(
       () => this.#qemu.execute('announce-self', ANNOUNCE_SELF_ARGUMENTS, () => {}),
       ({ message }: Error) => this.#pendingCommands.warn(`"${name}": ${message}`),
     );
   }
 }
 
-/** Calls `then` when QEMU has loaded an incoming VM, which has stopped at its source by then. */
+/**
+ * Calls `onLoaded` when QEMU has loaded an incoming VM, which has stopped at its source by then.
+ */
 export function onceIncomingVmLoaded(qemu: QemuProcess, onLoaded: () => void): void {
   const unsubscribe = qemu.onEvent(({ name, data }) => {
     if (name !== 'RESUME' && !(name === 'MIGRATION' && data['status'] === 'completed')) return;

@@ -1,5 +1,5 @@
 /** Applies `network.allow` to the ways in which QEMU reaches an interface without a tap from the agent. */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { checkInterfaceAllowed, incompatibleNetworkError } from './plan.ts';
 import { NETWORK_OPTIONS } from './tap-options.ts';
 
@@ -26,7 +26,7 @@ export function checkNonTapBackendsAllowed(
       );
     }
     if (!NETWORK_OPTIONS.includes(name)) continue;
-    const settings = Settings.read(value ?? '', 'type');
+    const settings = OptionSettings.read(value ?? '', 'type');
     const type = settings.get('type') ?? '';
     if (INTERFACE_BACKEND_TYPES.test(type)) {
       checkInterfaceAllowed(settings.get('id') ?? type, settings.get('ifname') ?? '', { allow });

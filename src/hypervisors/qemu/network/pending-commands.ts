@@ -37,7 +37,7 @@ export class PendingCommands {
   /** Told of each command that fails when nobody waits for it. */
   warn: (message: string) => void = () => {};
   /** The keys of an earlier agent's lists whose arrival is still due, by the pid of their QEMU. */
-  readonly inheritedArrivals: Map<number, string> = new Map();
+  readonly inheritedArrivalKeysByPid: Map<number, string> = new Map();
   readonly #directory: string;
   readonly #commandListsByKey = new Map<string, PendingCommandList>();
   readonly #runningCleanUps = new Set<Promise<void>>();
@@ -66,9 +66,9 @@ export class PendingCommands {
       this.#commandListsByKey.set(key, list);
       if (list.process === null) void this.end(key);
       else if (isAlive(list.process) && list.onArrival.length > 0)
-        this.inheritedArrivals.set(list.process.pid, key);
+        this.inheritedArrivalKeysByPid.set(list.process.pid, key);
     }
-    await this.sweep();
+    await this.cleanUpExitedQemus();
   }
 
   /** Throws if the list cannot be stored. Call it before the change that `onEnd` undoes. */
@@ -86,7 +86,7 @@ export class PendingCommands {
   }
 
   /** Ends the list, if there is one, when this process ends. */
-  follow(key: string, { pid, startTicks }: ProcessIdentity): void {
+  endOnProcessExit(key: string, { pid, startTicks }: ProcessIdentity): void {
     const list = this.#commandListsByKey.get(key);
     if (list === undefined) return;
     this.#store(key, { ...list, process: { pid, startTicks } });
@@ -94,7 +94,7 @@ export class PendingCommands {
   }
 
   /** Runs every command, and then rejects if one failed. Resolves with whether any was due. */
-  async arrive(key: string): Promise<boolean> {
+  async runArrivalCommands(key: string): Promise<boolean> {
     const dueCommands = this.#commandListsByKey.get(key)?.onArrival ?? [];
     if (dueCommands.length === 0) return false;
     const failures = await runCollectingFailures(dueCommands);
@@ -120,7 +120,7 @@ export class PendingCommands {
   }
 
   /** Resolves once nothing is left of the QEMUs that have ended, so that their names and addresses are free. */
-  async sweep(): Promise<void> {
+  async cleanUpExitedQemus(): Promise<void> {
     for (const [key, { process }] of this.#commandListsByKey) {
       if (process !== null && !isAlive(process)) void this.end(key);
     }
@@ -133,7 +133,7 @@ export class PendingCommands {
     if (this.#timer !== null || this.#commandListsByKey.size === 0) return;
     this.#timer = setTimeout(() => {
       this.#timer = null;
-      void this.sweep();
+      void this.cleanUpExitedQemus();
     }, QEMU_EXIT_POLL_INTERVAL_MS).unref();
   }
 

@@ -2,29 +2,29 @@
 import { DwcpError } from '../../../util/errors.ts';
 import {
   findLinkByName,
+  type IpLink,
   isBridge,
-  type Link,
   linkInfoDataOf,
   linkKindOf,
   type PortVlans,
   vlanFilterProtocolOf,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
-import type { Attachment, BridgePort, Macvtap } from './attachment.ts';
+import type { BridgePort, Macvtap, TapAttachment } from './attachment.ts';
 
 export interface HostNetwork {
-  readonly links: readonly Link[];
+  readonly links: readonly IpLink[];
   readonly vlans: readonly PortVlans[];
   /** The patterns of `network.allow`. */
   readonly allow: readonly string[];
-  readonly isMacvtapOpen: (macvtap: Link) => boolean;
+  readonly isMacvtapOpen: (macvtap: IpLink) => boolean;
 }
 
 export interface TapPlan {
   /** The attachment with the name, MTU and address that suit this host. A null name leaves it to the kernel. */
-  readonly attachment: Attachment;
+  readonly attachment: TapAttachment;
   /** An interface that this host's operator has prepared. It outlives the VM. */
-  readonly existing: Link | null;
+  readonly existing: IpLink | null;
   readonly warnings: readonly string[];
 }
 
@@ -34,7 +34,7 @@ const AUTO_NUMBERED_NAME = /^(?:tap|vnet)\d+$/;
 const HIGHEST_UNICAST_MAC = 'fe:ff:ff:ff:ff:ff';
 
 /** `ifname` is the name that the VM's command line insists on. Throws `ERR_DWCP_INCOMPATIBLE`. */
-export function planTap(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
+export function planTap(wanted: TapAttachment, ifname: string | null, host: HostNetwork): TapPlan {
   if (wanted.macvtap !== null) return planMacvtap(wanted, wanted.macvtap, host);
   const plan = planTapName(wanted, ifname, host);
   return wanted.bridge === null ? plan : planBridgePort(plan, wanted.bridge, host);
@@ -44,13 +44,13 @@ export function incompatibleNetworkError(id: string, problem: string, hint: stri
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', `the VM's network ${id} ${problem}`, { hint });
 }
 
-function planTapName(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
+function planTapName(wanted: TapAttachment, ifname: string | null, host: HostNetwork): TapPlan {
   const { id } = wanted;
   const name = ifname ?? (AUTO_NUMBERED_NAME.test(wanted.name ?? '') ? null : wanted.name);
-  const existing = findLinkByName(host.links, name);
+  const existingLink = findLinkByName(host.links, name);
   const newTapPlan = { attachment: { ...wanted, name }, existing: null, warnings: [] };
-  if (existing === undefined) return newTapPlan;
-  if (!isFreeTap(existing)) {
+  if (existingLink === undefined) return newTapPlan;
+  if (!isFreeTap(existingLink)) {
     if (ifname !== null) {
       const problem = `needs a tap named ${name}, and the destination uses that name already`;
       throw incompatibleNetworkError(id, problem, 'Give each VM its own ifname=, or omit it.');
@@ -58,17 +58,21 @@ function planTapName(wanted: Attachment, ifname: string | null, host: HostNetwor
     const warning = `network ${id}: its tap gets another name, because the destination uses ${name} already`;
     return { ...newTapPlan, attachment: { ...wanted, name: null }, warnings: [warning] };
   }
-  const { master } = existing;
+  const { master } = existingLink;
   const isBridged = wanted.bridge !== null;
-  checkInterfaceAllowed(id, master ?? (isBridged ? wanted.bridge.name : existing.ifname), host);
+  checkInterfaceAllowed(id, master ?? (isBridged ? wanted.bridge.name : existingLink.ifname), host);
   const isUnexpectedlyBridged =
     !isBridged && wanted.name !== null && wanted.extras.length === 0 && master;
   const warning = `network ${id}: ${name} is a port of ${master} at the destination, and of nothing at the source`;
-  return { ...newTapPlan, existing, warnings: isUnexpectedlyBridged ? [warning] : [] };
+  return {
+    ...newTapPlan,
+    existing: existingLink,
+    warnings: isUnexpectedlyBridged ? [warning] : [],
+  };
 }
 
 /** A multiqueue tap accepts further queues from anybody, which would take frames from another VM. */
-function isFreeTap(link: Link): boolean {
+function isFreeTap(link: IpLink): boolean {
   const isPersistent =
     linkInfoDataOf(link, 'type') === 'tap' && linkInfoDataOf(link, 'persist') === true;
   const hasQueues = Boolean(
@@ -92,10 +96,11 @@ function planBridgePort(plan: TapPlan, port: BridgePort, host: HostNetwork): Tap
   }
   // A bridge follows the lowest MTU of its ports, unless its own was set. The kernel does not say
   // whether it was, so only a bridge that differs from its ports is known to stay as it is.
-  const lowestMtuOf = (links: readonly Link[]): number => Math.min(...links.map(({ mtu }) => mtu));
-  const isMtuSet = ports.length > 0 && lowestMtuOf(ports) !== bridge.mtu;
+  const lowestMtuOf = (links: readonly IpLink[]): number =>
+    Math.min(...links.map(({ mtu }) => mtu));
+  const isBridgeMtuExplicit = ports.length > 0 && lowestMtuOf(ports) !== bridge.mtu;
   const mtu =
-    isMtuSet || Math.min(wantedMtu, lowestMtuOf(otherPorts)) === bridge.mtu
+    isBridgeMtuExplicit || Math.min(wantedMtu, lowestMtuOf(otherPorts)) === bridge.mtu
       ? wantedMtu
       : bridge.mtu;
   const warnings = [
@@ -111,7 +116,7 @@ function planBridgePort(plan: TapPlan, port: BridgePort, host: HostNetwork): Tap
   return { attachment: { ...attachment, mtu, address }, existing, warnings };
 }
 
-function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
+function checkedBridge(id: string, port: BridgePort, host: HostNetwork): IpLink {
   const { name } = port;
   const refuse = (problem: string, hint: string): DwcpError =>
     incompatibleNetworkError(id, `is on bridge ${name}, ${problem}`, hint);
@@ -124,10 +129,12 @@ function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
   if (port.isUp && !bridge.flags.includes('UP')) {
     throw refuse('which is down at the destination', `Run there: ip link set ${name} up`);
   }
-  const filtering = vlanFilterProtocolOf(bridge);
-  const wanted = port.filtering ?? (port.vlans !== null && filtering === 'off' ? 'on' : filtering);
-  if (wanted !== filtering) {
-    const problem = `whose VLAN filtering must be ${wanted} and is ${filtering} at the destination`;
+  const vlanFilterProtocol = vlanFilterProtocolOf(bridge);
+  const wanted =
+    port.filtering ??
+    (port.vlans !== null && vlanFilterProtocol === 'off' ? 'on' : vlanFilterProtocol);
+  if (wanted !== vlanFilterProtocol) {
+    const problem = `whose VLAN filtering must be ${wanted} and is ${vlanFilterProtocol} at the destination`;
     throw refuse(
       problem,
       'Give the bridge the same vlan_filtering and vlan_protocol on all hosts.',
@@ -144,7 +151,11 @@ function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
 }
 
 /** An address with which the port leaves its bridge's address as it is. */
-function choosePortMac(wanted: string | null, bridge: Link, otherPorts: readonly Link[]): string {
+function choosePortMac(
+  wanted: string | null,
+  bridge: IpLink,
+  otherPorts: readonly IpLink[],
+): string {
   const { address = '' } = bridge;
   // Without an uplink, the bridge's address is that of whichever taps it has.
   const hasUplink = otherPorts.some((port) => linkKindOf(port) !== 'tun');
@@ -155,22 +166,22 @@ function choosePortMac(wanted: string | null, bridge: Link, otherPorts: readonly
 function strandedVlanWarnings(
   id: string,
   port: BridgePort,
-  peers: readonly Link[],
+  peers: readonly IpLink[],
   host: HostNetwork,
 ): readonly string[] {
   const peerVlans = peers.flatMap(({ ifname }) => vlansOf(host.vlans, ifname));
-  const stranded = (port.vlans ?? [])
+  const vlansOnNoOtherPort = (port.vlans ?? [])
     .filter(
       (range) => !peerVlans.some(({ first, last }) => first <= range.last && range.first <= last),
     )
     .map(({ first, last }) => (first === last ? first : `${first}-${last}`));
-  if (stranded.length === 0) return [];
+  if (vlansOnNoOtherPort.length === 0) return [];
   return [
-    `network ${id}: no other port of the destination's bridge ${port.name} carries VLAN ${stranded.join(', ')}`,
+    `network ${id}: no other port of the destination's bridge ${port.name} carries VLAN ${vlansOnNoOtherPort.join(', ')}`,
   ];
 }
 
-function planMacvtap(wanted: Attachment, { parent }: Macvtap, host: HostNetwork): TapPlan {
+function planMacvtap(wanted: TapAttachment, { parent }: Macvtap, host: HostNetwork): TapPlan {
   const { id, mtu, address } = wanted;
   const refuse = (problem: string, hint: string): DwcpError =>
     incompatibleNetworkError(id, `is a macvtap on ${parent}, ${problem}`, hint);
@@ -192,12 +203,19 @@ function planMacvtap(wanted: Attachment, { parent }: Macvtap, host: HostNetwork)
   }
   // A VM that returns finds the macvtap that its operator once created for it.
   const siblings = host.links.filter((each) => each === link || each.link === parent);
-  const existing = siblings.find((each) => each.address === address) ?? null;
-  if (existing !== null && (linkKindOf(existing) !== 'macvtap' || host.isMacvtapOpen(existing))) {
-    const problem = `and at the destination ${existing.ifname} is in use with its address ${address}`;
+  const existingLink = siblings.find((each) => each.address === address) ?? null;
+  if (
+    existingLink !== null &&
+    (linkKindOf(existingLink) !== 'macvtap' || host.isMacvtapOpen(existingLink))
+  ) {
+    const problem = `and at the destination ${existingLink.ifname} is in use with its address ${address}`;
     throw refuse(problem, 'Give each VM its own MAC address.');
   }
-  return { attachment: { ...wanted, name: existing?.ifname ?? null }, existing, warnings: [] };
+  return {
+    attachment: { ...wanted, name: existingLink?.ifname ?? null },
+    existing: existingLink,
+    warnings: [],
+  };
 }
 
 export function checkInterfaceAllowed(

@@ -1,10 +1,10 @@
 /** Reads from the kernel how a running QEMU's taps are connected, whoever set them up. */
-import type { Settings } from '../../vmm/command-line.ts';
+import type { OptionSettings } from '../../vmm/command-line.ts';
 import { linkTargetOf } from '../../vmm/find-process.ts';
 import {
   findLinkByName,
+  type IpLink,
   isBridge,
-  type Link,
   linkInfoDataOf,
   linkKindOf,
   queryIprouteJson,
@@ -14,12 +14,12 @@ import {
   vlansOf,
 } from '../../vmm/host/iproute.ts';
 import {
-  type Attachment,
   BRIDGE_PORT_FLAGS,
   type BridgePort,
   defaultBridgePort,
   LINK_FLAGS,
   NUMERIC_PORT_SETTINGS,
+  type TapAttachment,
   unconnectedAttachment,
 } from './attachment.ts';
 import { macvtapOf, readUnsupportedTapState } from './extras.ts';
@@ -28,7 +28,7 @@ import { interfaceNamesByFd } from './open-interfaces.ts';
 export interface TapBackend {
   readonly id: string;
   /** The settings that `info network` prints. */
-  readonly settings: Settings;
+  readonly settings: OptionSettings;
   readonly queues: number;
 }
 
@@ -44,7 +44,7 @@ interface ForwardingEntry {
 export async function readAttachments(
   backends: readonly TapBackend[],
   pid: number,
-): Promise<readonly Attachment[]> {
+): Promise<readonly TapAttachment[]> {
   if (backends.length === 0) return [];
   const namespace = linkTargetOf(`/proc/${pid}/ns/net`);
   if (namespace !== '' && namespace !== linkTargetOf('/proc/self/ns/net')) {
@@ -71,10 +71,10 @@ export async function readAttachments(
 function matchBackendsToLinks(
   backends: readonly TapBackend[],
   interfaceNamesByDescriptor: ReadonlyMap<string, string>,
-  links: readonly Link[],
-): ReadonlyMap<TapBackend, Link> {
+  links: readonly IpLink[],
+): ReadonlyMap<TapBackend, IpLink> {
   const names = new Set(interfaceNamesByDescriptor.values());
-  const linksByBackend = new Map<TapBackend, Link>();
+  const linksByBackend = new Map<TapBackend, IpLink>();
   for (const backend of backends) {
     const { settings } = backend;
     const link = findLinkByName(
@@ -99,21 +99,21 @@ function matchBackendsToLinks(
 }
 
 /** An agent that may not inspect QEMU still learns the bridge that a helper was asked for. */
-function attachmentFromOptions(backend: TapBackend): Attachment {
+function attachmentFromOptions(backend: TapBackend): TapAttachment {
   const bridge = backend.settings.get('br');
   if (bridge === null) return unreadableAttachment(backend, 'that the agent cannot find');
   return { ...unconnectedAttachment(backend.id), isUp: true, bridge: defaultBridgePort(bridge) };
 }
 
-function unreadableAttachment({ id, queues }: TapBackend, where: string): Attachment {
+function unreadableAttachment({ id, queues }: TapBackend, where: string): TapAttachment {
   return { ...unconnectedAttachment(id), queues, extras: [{ kind: 'an interface', value: where }] };
 }
 
 async function readAttachment(
   backend: TapBackend,
-  link: Link,
-  links: readonly Link[],
-): Promise<Attachment> {
+  link: IpLink,
+  links: readonly IpLink[],
+): Promise<TapAttachment> {
   const master = findLinkByName(links, link.master);
   const [bridge, extras] = await Promise.all([
     master !== undefined && isBridge(master) ? readBridgePort(link, master) : null,
@@ -138,19 +138,19 @@ async function readAttachment(
   };
 }
 
-async function readBridgePort(link: Link, bridge: Link): Promise<BridgePort> {
+async function readBridgePort(link: IpLink, bridge: IpLink): Promise<BridgePort> {
   const [vlans, entries] = await Promise.all([
     readVlans([bridge]),
     queryIprouteJson<ForwardingEntry>('bridge', 'fdb', 'show', 'dev', link.ifname),
   ]);
-  const filtering = vlanFilterProtocolOf(bridge);
+  const vlanFilterProtocol = vlanFilterProtocolOf(bridge);
   return {
     name: bridge.ifname,
     isUp: bridge.flags.includes('UP'),
     mtu: bridge.mtu,
-    filtering,
+    filtering: vlanFilterProtocol,
     settings: portSettingsOf(link),
-    vlans: filtering === 'off' ? null : vlansOf(vlans, link.ifname),
+    vlans: vlanFilterProtocol === 'off' ? null : vlansOf(vlans, link.ifname),
     staticEntries: entries
       .filter(({ master, state }) => master !== undefined && state === 'static')
       .map(({ mac, vlan = null, flags = [] }) => {
@@ -159,7 +159,7 @@ async function readBridgePort(link: Link, bridge: Link): Promise<BridgePort> {
   };
 }
 
-export function portSettingsOf(link: Link): BridgePort['settings'] {
+export function portSettingsOf(link: IpLink): BridgePort['settings'] {
   const settings: Record<string, boolean | number> = {};
   for (const [key, value] of Object.entries(link.linkinfo?.info_slave_data ?? {})) {
     if (BRIDGE_PORT_FLAGS.includes(key)) settings[key] = value === true;

@@ -1,6 +1,6 @@
 /** Validates the network settings, for both the library's options and the configuration file. */
 import type { NetworkSettings } from '../../../ports/vmm/host.ts';
-import { argument } from '../../../util/input/name.ts';
+import { commandArgument } from '../../../util/input/name.ts';
 import { listOf, type Validator } from '../../../util/input/validator.ts';
 
 const interfacePatternValidator: Validator<string> = {
@@ -11,7 +11,7 @@ const interfacePatternValidator: Validator<string> = {
 const hookCommandValidator: Validator<readonly string[]> = {
   allowed: 'a list of a program and its arguments, such as [/etc/dwcp/network-hook]',
   read: (value) => {
-    const args = listOf(argument).read(value);
+    const args = listOf(commandArgument).read(value);
     return args?.[0] === '' ? null : args;
   },
 };

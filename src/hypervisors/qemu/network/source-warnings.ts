@@ -1,6 +1,10 @@
 /** What a source tells the operator about a VM's taps, and asks of the destination's release. */
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { type Attachment, DWCP_MACVTAP_NAME_PATTERN, formatTapExtra } from './attachment.ts';
+import {
+  DWCP_MACVTAP_NAME_PATTERN,
+  formatUnsupportedTapState,
+  type TapAttachment,
+} from './attachment.ts';
 
 export const ATTACHMENTS_EXPECTATION = 'attachments';
 
@@ -8,7 +12,7 @@ const DEFAULT_MTU = 1500;
 const PORT_FLAGS_ON_BY_DEFAULT = ['learning', 'flood', 'mcast_flood', 'bcast_flood'];
 
 export function warnAboutTaps(
-  attachments: readonly Attachment[],
+  attachments: readonly TapAttachment[],
   warnings: WarningCollector,
 ): void {
   for (const attachment of attachments) {
@@ -21,10 +25,15 @@ export function warnAboutTaps(
     const advancedSettingsText = describeAdvancedTapSettings(attachment).join(', ');
     if (advancedSettingsText === '') continue;
     const what = `the settings of network ${id} (${advancedSettingsText})`;
-    if (!attachment.isPersistent) warnings.expect(ATTACHMENTS_EXPECTATION, what, 'refuse');
+    if (!attachment.isPersistent)
+      warnings.expectDestinationSupport(ATTACHMENTS_EXPECTATION, what, 'refuse');
     else {
       // Its operator creates this tap on every host, and an older destination uses it as it is.
-      warnings.expect(ATTACHMENTS_EXPECTATION, `${what} unless ${name} has them there`, 'warn');
+      warnings.expectDestinationSupport(
+        ATTACHMENTS_EXPECTATION,
+        `${what} unless ${name} has them there`,
+        'warn',
+      );
     }
   }
 }
@@ -35,7 +44,7 @@ function describeAdvancedTapSettings({
   bridge,
   macvtap,
   extras,
-}: Attachment): readonly string[] {
+}: TapAttachment): readonly string[] {
   const flags = Object.entries(bridge?.settings ?? {}).filter(
     ([key, value]) =>
       typeof value === 'boolean' && value !== PORT_FLAGS_ON_BY_DEFAULT.includes(key),
@@ -49,6 +58,6 @@ function describeAdvancedTapSettings({
     ...flags.map(([key, value]) => `${key} ${value ? 'on' : 'off'}`),
     ...(vlans === null || isDefaultVlan ? [] : ['VLANs']),
     ...(bridge?.staticEntries.length ? ['static forwarding entries'] : []),
-    ...extras.map(formatTapExtra),
+    ...extras.map(formatUnsupportedTapState),
   ];
 }

@@ -1,11 +1,11 @@
 /** The tap backends on a QEMU command line, in all of their spellings. */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 
 export interface TapOption {
   readonly option: CommandOption;
   /** The backend's `id=`. Backends without one are numbered `#0`, `#1` and so on. */
   readonly id: string;
-  readonly settings: Settings;
+  readonly settings: OptionSettings;
 }
 
 /** The numbers under which QEMU inherits the descriptors of one backend, one for each queue. */
@@ -35,7 +35,7 @@ export function tapOptions(options: readonly CommandOption[]): readonly TapOptio
   let unnamedCount = 0;
   return NETWORK_OPTIONS.flatMap((name) => options.filter((each) => each.name === name)).flatMap(
     (option) => {
-      const settings = Settings.read(option.value ?? '', 'type');
+      const settings = OptionSettings.read(option.value ?? '', 'type');
       const type = settings.get('type');
       if (type === 'none' || type === 'nic') return [];
       const id = settings.get('id') ?? `#${unnamedCount++}`;
@@ -46,14 +46,14 @@ export function tapOptions(options: readonly CommandOption[]): readonly TapOptio
 
 export function rewriteTaps(
   options: readonly CommandOption[],
-  rewrite: (tap: TapOption) => Settings,
+  rewrite: (tap: TapOption) => OptionSettings,
 ): readonly CommandOption[] {
   const rewritten = new Map(tapOptions(options).map((tap) => [tap.option, String(rewrite(tap))]));
   return options.map((option) => ({ ...option, value: rewritten.get(option) ?? option.value }));
 }
 
 /** Rewrites tap and bridge backends to taps that name no script, helper or descriptor. */
-export function plainTaps(options: readonly CommandOption[]): readonly CommandOption[] {
+export function withPlainTaps(options: readonly CommandOption[]): readonly CommandOption[] {
   return rewriteTaps(options, ({ option, settings }) => {
     const queues = settings.get('fds')?.split(':').length;
     const hasVhostFd = (settings.get('vhostfd') ?? settings.get('vhostfds')) !== null;
@@ -70,12 +70,15 @@ export function plainTaps(options: readonly CommandOption[]): readonly CommandOp
   });
 }
 
-export function withDescriptors(settings: Settings, { queues, vhost }: TapDescriptors): Settings {
-  const plural = queues.length > 1 ? 's' : '';
+export function withDescriptors(
+  settings: OptionSettings,
+  { queues, vhost }: TapDescriptors,
+): OptionSettings {
+  const pluralSuffix = queues.length > 1 ? 's' : '';
   return settings
     .without((key) => TAP_OPENING_KEYS.has(key))
     .with({
-      [`fd${plural}`]: queues.join(':'),
-      [`vhostfd${plural}`]: vhost.length > 0 ? vhost.join(':') : null,
+      [`fd${pluralSuffix}`]: queues.join(':'),
+      [`vhostfd${pluralSuffix}`]: vhost.length > 0 ? vhost.join(':') : null,
     });
 }

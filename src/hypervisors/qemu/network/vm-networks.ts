@@ -9,12 +9,12 @@ import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProcessIdentity } from '../../process-control.ts';
-import { readCommandLine, type Settings, writeCommandLine } from '../../vmm/command-line.ts';
-import { iproute, linkInfoDataOf, readLinks, readVlans } from '../../vmm/host/iproute.ts';
+import { type OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
+import { linkInfoDataOf, readLinks, readVlans, runIproute } from '../../vmm/host/iproute.ts';
 import {
-  type Attachment,
   INTERFACE_NAME_PATTERN,
   QUEUES_MAX,
+  type TapAttachment,
   unconnectedAttachment,
 } from './attachment.ts';
 import { arrivalCommands, configureInterface } from './configure.ts';
@@ -31,11 +31,11 @@ export interface NetworkDependencies {
   readonly dataDir: string;
   readonly network?: Partial<NetworkSettings> | undefined;
   readonly vm: string;
-  readonly attachments: readonly Attachment[];
+  readonly attachments: readonly TapAttachment[];
   /** Told what will differ from the source. */
   readonly warnings?: { warn(text: string): void };
   /** A dry run, whose QEMU gets nameless taps that stay down. */
-  readonly isTrial?: boolean | undefined;
+  readonly isDryRun?: boolean | undefined;
 }
 
 /** QEMU's arguments, and the descriptors that it inherits from number 3 on. */
@@ -45,7 +45,7 @@ export interface ArgsAndDescriptors {
 }
 
 interface PlannedTap extends TapPlan {
-  readonly settings: Settings;
+  readonly settings: OptionSettings;
   readonly queues: number;
   readonly hook: NetworkHook | null;
 }
@@ -81,13 +81,13 @@ export class VmNetworks {
     argsAndFds: ArgsAndDescriptors,
     start: (argsAndFds: ArgsAndDescriptors) => Promise<T>,
   ): Promise<T> {
-    const planned = await this.#plan(argsAndFds.args);
+    const planned = await this.#planTaps(argsAndFds.args);
     if (planned.length === 0) return start(argsAndFds);
     const devices = new TapDeviceOpener();
     this.#taps = [];
     try {
       const started = await start(await this.#open(planned, argsAndFds, devices));
-      this.#pendingCommands.follow(this.#pendingCommandsKey, started.process);
+      this.#pendingCommands.endOnProcessExit(this.#pendingCommandsKey, started.process);
       return started;
     } catch (error) {
       await this.#pendingCommands.end(this.#pendingCommandsKey);
@@ -99,7 +99,7 @@ export class VmNetworks {
 
   /** Rejects as `launch` would, and opens nothing. */
   async check(args: readonly string[]): Promise<void> {
-    await this.#plan(args);
+    await this.#planTaps(args);
   }
 
   /** What the connected taps depend on. */
@@ -117,19 +117,21 @@ export class VmNetworks {
   ): Promise<T> {
     return this.launch(argsAndFds, async (argsAndFds) => {
       await this.connect();
-      await this.#pendingCommands.arrive(this.#pendingCommandsKey).catch((cause: Error) => {
-        throw new DwcpError('ERR_DWCP_INCOMPATIBLE', cause.message, {
-          hint: "Check this host's network, and the program that network.hook names.",
-          cause,
+      await this.#pendingCommands
+        .runArrivalCommands(this.#pendingCommandsKey)
+        .catch((cause: Error) => {
+          throw new DwcpError('ERR_DWCP_INCOMPATIBLE', cause.message, {
+            hint: "Check this host's network, and the program that network.hook names.",
+            cause,
+          });
         });
-      });
       return start(argsAndFds);
     });
   }
 
   /** Connects the taps, except for what would draw the VM's traffic here. After a failure, kill QEMU. */
   async connect(): Promise<void> {
-    if (this.#dependencies.isTrial) return;
+    if (this.#dependencies.isDryRun) return;
     for (const { name, attachment, hook } of this.#taps) {
       await configureInterface(name, attachment);
       await hook?.run('up', name);
@@ -138,7 +140,8 @@ export class VmNetworks {
 
   /** Does the rest as soon as QEMU has loaded the incoming VM. */
   connectOnceLoaded(qemu: QemuProcess): void {
-    if (this.#taps.length > 0) onceIncomingVmLoaded(qemu, () => void this.#arrive(qemu));
+    if (this.#taps.length > 0)
+      onceIncomingVmLoaded(qemu, () => void this.#runArrivalCommands(qemu));
   }
 
   /**
@@ -147,32 +150,34 @@ export class VmNetworks {
    */
   awaitHook(qemu: QemuProcess, done: () => void): void {
     if (this.#taps.every(({ hook }) => hook === null)) done();
-    else void this.#arrive(qemu).then(done);
+    else void this.#runArrivalCommands(qemu).then(done);
   }
 
   /** Never rejects: in post-copy the VM already runs here, and failing its migration would end it. */
-  #arrive(qemu: QemuProcess): Promise<void> {
-    this.#arrivalCompletion ??= this.#pendingCommands.arrive(this.#pendingCommandsKey).then(
-      (wasDue) => {
-        // QEMU's first announcement may have found the path still closed.
-        if (wasDue) qemu.execute('announce-self', ANNOUNCE_SELF_ARGUMENTS, () => {});
-      },
-      ({ message }: Error) => {
-        this.#pendingCommands.warn(`"${this.#dependencies.vm}": ${message}`);
-        this.#dependencies.warnings?.warn(message);
-      },
-    );
+  #runArrivalCommands(qemu: QemuProcess): Promise<void> {
+    this.#arrivalCompletion ??= this.#pendingCommands
+      .runArrivalCommands(this.#pendingCommandsKey)
+      .then(
+        (hasRunCommands) => {
+          // QEMU's first announcement may have found the path still closed.
+          if (hasRunCommands) qemu.execute('announce-self', ANNOUNCE_SELF_ARGUMENTS, () => {});
+        },
+        ({ message }: Error) => {
+          this.#pendingCommands.warn(`"${this.#dependencies.vm}": ${message}`);
+          this.#dependencies.warnings?.warn(message);
+        },
+      );
     return this.#arrivalCompletion;
   }
 
-  async #plan(args: readonly string[]): Promise<readonly PlannedTap[]> {
+  async #planTaps(args: readonly string[]): Promise<readonly PlannedTap[]> {
     const { vm, attachments } = this.#dependencies;
     const { allow, hook } = this.#settings;
     const options = readCommandLine(args);
     checkNonTapBackendsAllowed(options, allow);
     const taps = tapOptions(options);
     if (taps.length === 0) return [];
-    await this.#pendingCommands.sweep();
+    await this.#pendingCommands.cleanUpExitedQemus();
     const links = await readLinks();
     const host: HostNetwork = {
       links,
@@ -216,7 +221,7 @@ export class VmNetworks {
   ): Promise<ArgsAndDescriptors> {
     const descriptors = [...argsAndFds.descriptors];
     const addInheritedFd = (fd: number): number => FIRST_INHERITED_FD + descriptors.push(fd) - 1;
-    const rewritten: Settings[] = [];
+    const rewritten: OptionSettings[] = [];
     for (const tap of planned) {
       const { attachment, settings, hook } = tap;
       const { name, queues } = await this.#openInterface(tap, devices).catch((cause: Error) => {
@@ -232,7 +237,7 @@ export class VmNetworks {
       const inheritedFds = { queues: queues.map(addInheritedFd), vhost: vhost.map(addInheritedFd) };
       rewritten.push(withDescriptors(settings, inheritedFds));
       this.#taps.push({ ...tap, name });
-      if (this.#dependencies.isTrial) continue;
+      if (this.#dependencies.isDryRun) continue;
       this.#pendingCommands.add(this.#pendingCommandsKey, {
         onArrival: arrivalCommands(name, attachment),
       });
@@ -242,7 +247,7 @@ export class VmNetworks {
     }
     const options = rewriteTaps(
       readCommandLine(argsAndFds.args),
-      () => rewritten.shift() as Settings,
+      () => rewritten.shift() as OptionSettings,
     );
     return { args: writeCommandLine(options), descriptors };
   }
@@ -257,23 +262,23 @@ export class VmNetworks {
         queues > 1 || (existing !== null && linkInfoDataOf(existing, 'multi_queue') === true),
       hasVnetHeader: settings.flat().get('vnet_hdr') === null || settings.isOn('vnet_hdr'),
     };
-    if (this.#dependencies.isTrial) {
+    if (this.#dependencies.isDryRun) {
       // An agent that is not root can open only the taps that were prepared for it.
       const mayCreate = existing === null || macvtap !== null || process.getuid?.() === 0;
       return devices.tap(mayCreate ? { ...request, name: 'dwcp-trial%d' } : request);
     }
     if (macvtap === null) return devices.tap(request);
-    if (existing !== null) return devices.macvtap(existing.ifname, queues);
+    if (existing !== null) return devices.openMacvtap(existing.ifname, queues);
     // Unlike a tap, a macvtap outlives its descriptors. No other interface ever gets this name.
     const name = `dwcp${PendingCommands.newKey()}`;
     this.#pendingCommands.add(this.#pendingCommandsKey, {
       onEnd: [{ argv: ['ip', 'link', 'delete', 'dev', name] }],
     });
-    await iproute(
+    await runIproute(
       ...['ip', 'link', 'add', 'link', macvtap.parent, 'name', name],
       ...(address === null ? [] : ['address', address]),
       ...['type', 'macvtap', 'mode', macvtap.mode],
     );
-    return devices.macvtap(name, queues);
+    return devices.openMacvtap(name, queues);
   }
 }

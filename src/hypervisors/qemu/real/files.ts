@@ -22,15 +22,15 @@ export function guestFiles(
 ): GuestFiles {
   const run = new RunRecords(runDirectory);
   return {
-    streamSocket: (transferId) => {
+    newStreamSocketPath: (transferId) => {
       const path = join(runDirectory, `out-${transferId.toString(36)}`);
       // Remove a stale socket, left if an agent died before QEMU connected.
       rmSync(path, { force: true });
       return path;
     },
-    savedSettings: () => run.savedSettings(),
-    saveSettings: (settings) => run.saveSettings(settings),
-    forgetSettings: () => run.forgetSettings(),
+    savedMigrationSettings: () => run.savedSettings(),
+    saveMigrationSettings: (settings) => run.saveSettings(settings),
+    forgetMigrationSettings: () => run.forgetSettings(),
     placeFiles: () => {
       const { monitors = [], pidFile } = record;
       symlinkMonitorSockets(monitors, runDirectory);

@@ -72,7 +72,7 @@ export class RealQemuGuest extends QemuGuest {
     const clock = systemClock();
     const dataDir = dataDirectoryOf(runDirectory);
     const host = realDiskHost({ dataDir, qemu: dependencies.qemu ?? DEFAULT_QEMU });
-    const kernel = realProcessDisks(reference.pid, runDirectory);
+    const processDisks = realProcessDisks(reference.pid, runDirectory);
     super({
       process,
       clock,
@@ -85,7 +85,7 @@ export class RealQemuGuest extends QemuGuest {
         process,
         clock,
         host,
-        processDisks: kernel,
+        processDisks: processDisks,
         description,
       }),
     });

@@ -8,7 +8,7 @@ import type {
   MigrationRequestOptions,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
-import type { QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
+import type { QemuInspector, RamProbeResult } from '../../../ports/qemu/guest.ts';
 import type { ImagePathContext } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
@@ -70,7 +70,7 @@ export class RealInspector implements QemuInspector {
   readonly #directUnderKvm: boolean;
   #cpu: GuestCpu | null = null;
   #pendingQmpSnapshot: Promise<QmpClient> | null = null;
-  #cachedImagePlaces: (ImagePathContext & { readonly version: string }) | null = null;
+  #cachedImagePathContext: (ImagePathContext & { readonly version: string }) | null = null;
 
   constructor(process: RealQemuProcess, record: QemuRecord, directUnderKvm: boolean) {
     this.#process = process;
@@ -97,9 +97,9 @@ export class RealInspector implements QemuInspector {
     }, done);
   }
 
-  probeRam(done: Completion<RamProbe>): void {
+  probeRam(done: Completion<RamProbeResult>): void {
     completeFromPromise(async () => {
-      const qmp = await this.#sharedSnapshot();
+      const qmp = await this.#sharedQmpSnapshot();
       const ram = await findRam(qmp, this.#pid);
       const obstacle = await findDirectPathObstacle(qmp, this.#pid, ram, this.#directUnderKvm);
       return { obstacle, sharedBytes: 'files' in ram ? totalSizeBytes(ram.files) : 0 };
@@ -115,10 +115,10 @@ export class RealInspector implements QemuInspector {
   }
 
   describeLaunch(options: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
-    this.#examine(async () => {
-      const qmp = await this.#sharedSnapshot();
+    this.#runWithLostFileCaution(async () => {
+      const qmp = await this.#sharedQmpSnapshot();
       const warnings = new WarningCollector();
-      const record = this.#recordNow();
+      const record = this.#rereadRecord();
       const args = inlineConfigFiles(record.args, workingDirectoryOf(this.#pid));
       const networks = readNetworkBackends(qmp);
       // The first waits mostly for QEMU and for files, and the second for other programs.
@@ -158,7 +158,7 @@ export class RealInspector implements QemuInspector {
       lost: lostFiles,
       pid: this.#pid,
     };
-    const [runTime, files] = await Promise.all([
+    const [runTimeState, files] = await Promise.all([
       describeRunTimeState(runningVm(qmp, this.#pid, warnings), launch, disks.copied),
       describeNamedFiles({ ...inputs, workingDirectory: workingDirectoryOf(this.#pid) }, warnings),
     ]);
@@ -166,16 +166,16 @@ export class RealInspector implements QemuInspector {
     const namesByKeptDisks = options.disks === 'auto';
     const args = options.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
     return {
-      launch: { ...launch, args, tpm, cpu, disks, namesByKeptDisks, ...files, ...runTime },
+      launch: { ...launch, args, tpm, cpu, disks, namesByKeptDisks, ...files, ...runTimeState },
       disks: disks.copied.map(pickDiskDescription),
     };
   }
 
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void {
-    this.#examine(async () => {
+    this.#runWithLostFileCaution(async () => {
       const { reference, runDirectory } = this.#process;
       const qmp = memoizingQmpClient(await this.#process.qmp());
-      const { memoryBytes, sharedDisks: declared } = this.#recordNow();
+      const { memoryBytes, sharedDisks: declared } = this.#rereadRecord();
       const sharedDisks = declared.map((disk) =>
         resolveImagePath(disk, workingDirectoryOf(this.#pid)),
       );
@@ -216,19 +216,19 @@ export class RealInspector implements QemuInspector {
   }
 
   /** Asked for every second, so it is read again only after a record has been written. */
-  imagePlaces(): ImagePathContext {
+  imagePathContext(): ImagePathContext {
     const { runDirectory } = this.#process;
     const run = new RunRecords(runDirectory);
-    const version = `${run.guestVersion()} ${tpmRecordVersion(runDirectory)}`;
-    if (this.#cachedImagePlaces?.version === version) return this.#cachedImagePlaces;
+    const version = `${run.guestRecordVersion()} ${tpmRecordVersion(runDirectory)}`;
+    if (this.#cachedImagePathContext?.version === version) return this.#cachedImagePathContext;
     const record = valueIfPresent(run.guest());
-    const places = this.#placesOf(record ?? this.#record);
+    const pathContext = this.#imagePathContextOf(record ?? this.#record);
     // A read that failed may succeed next time.
-    this.#cachedImagePlaces = record === null ? null : { ...places, version };
-    return places;
+    this.#cachedImagePathContext = record === null ? null : { ...pathContext, version };
+    return pathContext;
   }
 
-  #placesOf({ sharedDisks }: QemuRecord): ImagePathContext {
+  #imagePathContextOf({ sharedDisks }: QemuRecord): ImagePathContext {
     const workingDirectory = workingDirectoryOf(this.#pid);
     const resolve = (file: string): string => resolveImagePath(file, workingDirectory);
     const sharedFiles = new Set(sharedDisks.map(resolve));
@@ -238,7 +238,7 @@ export class RealInspector implements QemuInspector {
   }
 
   /** Inspections that begin together ask each question once. */
-  #sharedSnapshot(): Promise<QmpClient> {
+  #sharedQmpSnapshot(): Promise<QmpClient> {
     this.#pendingQmpSnapshot ??= this.#process
       .qmp()
       .finally(() => {
@@ -248,7 +248,7 @@ export class RealInspector implements QemuInspector {
     return this.#pendingQmpSnapshot;
   }
 
-  #examine<T>(work: () => Promise<T>, done: Completion<T>): void {
+  #runWithLostFileCaution<T>(work: () => Promise<T>, done: Completion<T>): void {
     const rethrowWithCaution = async (error: unknown): Promise<never> => {
       const reading = this.#process
         .qmp()
@@ -282,7 +282,7 @@ export class RealInspector implements QemuInspector {
    * Rereads the VM's record from its run directory, because the operator may have changed the list
    * of shared disks since it was loaded.
    */
-  #recordNow(): QemuRecord {
+  #rereadRecord(): QemuRecord {
     return valueIfPresent(new RunRecords(this.#process.runDirectory).guest()) ?? this.#record;
   }
 }

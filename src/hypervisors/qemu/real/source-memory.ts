@@ -11,7 +11,7 @@ import { nativePageHost } from '../../memory/page-host.ts';
 import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
 import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts';
-import { useOfferedDisks } from '../../vmm/disks/references.ts';
+import { deduplicateWithOfferedDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
@@ -24,7 +24,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
   return {
     host: nativePageHost,
     trackRam: (done) =>
-      completeFromPromise(async () => track(await process.qmp(), pid, name), done),
+      completeFromPromise(async () => findAndTrackRam(await process.qmp(), pid, name), done),
     lastScanMs: () => estimateFinalScanMs(pid),
     openDigests: (key, done) =>
       completeFromPromise(
@@ -35,12 +35,12 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     referenceSharedDisks: (options, done) =>
       completeFromPromise(async () => {
         readDiskOffers(options.endpoint, readDiskParameters(options));
-        return useOfferedDisks(options, uncopiedFiles(options), memoryBytes);
+        return deduplicateWithOfferedDisks(options, uncopiedFiles(options), memoryBytes);
       }, done),
   };
 }
 
-async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
+async function findAndTrackRam(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
   const ram = await findRam(qmp, pid);
   if ('reason' in ram)
     throw new DwcpError(

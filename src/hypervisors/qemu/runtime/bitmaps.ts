@@ -34,9 +34,11 @@ export async function chooseBitmapsToMigrate(
   const migratedBitmaps = nodes.flatMap(
     ({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
       const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
-      const isMerged = block === undefined && mergedBackingFiles.includes(file);
-      const isCopied = isMerged || copied.some((d) => d.nodeName === node || d.file === file);
-      const alias = block?.device || (isNamedInOptions(node, options) && !isMerged ? node : '');
+      const isMergedBackingFile = block === undefined && mergedBackingFiles.includes(file);
+      const isCopied =
+        isMergedBackingFile || copied.some((d) => d.nodeName === node || d.file === file);
+      const alias =
+        block?.device || (isNamedInOptions(node, options) && !isMergedBackingFile ? node : '');
       const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
         if (name === undefined || isDwcpName(name) || (persistent && !isCopied)) return [];
         const fitsInStream =
@@ -58,7 +60,7 @@ export async function chooseBitmapsToMigrate(
   );
   const names = migratedBitmaps.flatMap((each) => each.names).join(', ');
   if (migratedBitmaps.length > 0)
-    warnings.expect('bitmaps', `its dirty bitmaps (${names})`, 'warn');
+    warnings.expectDestinationSupport('bitmaps', `its dirty bitmaps (${names})`, 'warn');
   return migratedBitmaps;
 }
 

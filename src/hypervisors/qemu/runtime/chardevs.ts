@@ -3,7 +3,7 @@ import { realpathSync } from 'node:fs';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
 import { qomChildrenOf, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
@@ -87,7 +87,7 @@ function chardevOptionsById(options: readonly CommandOption[]): ReadonlyMap<stri
   for (const option of options) {
     const { name, value } = option;
     if (name === 'chardev')
-      chardevOptions.set(Settings.read(value ?? '', 'backend').get('id') ?? '', option);
+      chardevOptions.set(OptionSettings.read(value ?? '', 'backend').get('id') ?? '', option);
     const index = counts[name];
     if (typeof index !== 'number') continue;
     // QEMU's releases differ in whether `none` takes a number, so the ports after it are unknown.
@@ -100,7 +100,7 @@ function chardevOptionsById(options: readonly CommandOption[]): ReadonlyMap<stri
 /** Null for a spelling that says too little to notice a change. */
 function backendOf({ name, value }: CommandOption): ChardevBackend | null {
   if (name === 'chardev') {
-    const settings = Settings.read(value ?? '', 'backend');
+    const settings = OptionSettings.read(value ?? '', 'backend');
     const kind = settings.get('backend') ?? '';
     if (settings.isOn('mux') || kind === 'tty' || kind === 'parport') return null;
     const port = settings.get('to') === null ? settings.get('port') : '0';
@@ -138,15 +138,18 @@ function warnIfOutputFileChanged(
 
 async function recreateChardevOption(chardev: Chardev, vm: RunningVm): Promise<CommandOption> {
   const { id, kind } = chardev;
-  const plain = kind === 'null' || kind === 'pty' ? {} : null;
-  const settings = kind === 'socket' ? await socketSettings(chardev, vm) : plain;
+  const nonSocketSettings = kind === 'null' || kind === 'pty' ? {} : null;
+  const settings = kind === 'socket' ? await socketSettings(chardev, vm) : nonSocketSettings;
   if (settings === null) {
     const what = `chardev ${id} (${kind}) was added or changed while the VM ran, and QEMU does not tell enough to recreate it at the destination`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
       hint: 'Make it a Unix socket with chardev-change, unplug its device, or restart the VM with it on its command line.',
     });
   }
-  return { name: 'chardev', value: String(Settings.of({ backend: kind, id, ...settings }, false)) };
+  return {
+    name: 'chardev',
+    value: String(OptionSettings.of({ backend: kind, id, ...settings }, false)),
+  };
 }
 
 async function socketSettings(

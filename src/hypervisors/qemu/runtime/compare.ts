@@ -39,7 +39,7 @@ export function asSourceSettings(value: unknown): SourceSettings | null {
 }
 
 async function readSettings(qmp: QmpClient): Promise<readonly Setting[]> {
-  const [blocks, nodes, objects, devices, slots] = await Promise.all([
+  const [blocks, nodes, objects, devices, slotSettings] = await Promise.all([
     queryBlockDevices(qmp),
     queryBlockNodes(qmp),
     readObjects(qmp),
@@ -47,7 +47,7 @@ async function readSettings(qmp: QmpClient): Promise<readonly Setting[]> {
     pciSlotSettings(qmp),
   ]);
   return [
-    ...slots,
+    ...slotSettings,
     ...mediumSettings(blocks),
     ...writeThresholdSettings(nodes, blocks),
     ...(await objectSettings(qmp, objects)),
@@ -61,7 +61,7 @@ export async function describeSettings(
   args: readonly string[],
   warnings: WarningCollector,
 ): Promise<SourceSettings> {
-  const settings = (await readSettings(qmp)).filter(differsFromUnset);
+  const settings = (await readSettings(qmp)).filter(differsFromDefault);
   const names = settings.flatMap(({ name, set }) => (set === undefined ? [] : [name]));
   // An older destination has what is on the command line, which may or may not be the same.
   const hasIoLimitInArgs = args.some((arg) => /throttling|\b(?:iops|bps)/.test(arg));
@@ -69,9 +69,10 @@ export async function describeSettings(
     ? undefined
     : names.find((name) => name.startsWith(IO_LIMIT_LABEL));
   const namesSummary = `${names.slice(0, 4).join(', ')}${names.length > 4 ? ' and more' : ''}`;
-  if (ioLimitName !== undefined) warnings.expect('settings', ioLimitName, 'refuse');
+  if (ioLimitName !== undefined)
+    warnings.expectDestinationSupport('settings', ioLimitName, 'refuse');
   else if (names.length > 0)
-    warnings.expect('settings', `any run-time change to ${namesSummary}`, 'warn');
+    warnings.expectDestinationSupport('settings', `any run-time change to ${namesSummary}`, 'warn');
   return settings.map(({ name, value, isVital }) => ({ name, value, ...(isVital && { isVital }) }));
 }
 
@@ -137,7 +138,7 @@ function differencesBetween(
     );
 }
 
-export function differsFromUnset({ value, unset }: Setting): boolean {
+export function differsFromDefault({ value, unset }: Setting): boolean {
   return !isDeepStrictEqual(value, unset);
 }
 

@@ -1,6 +1,6 @@
 /** The `-object` options of a command line, updated for `object-add` and `object-del`. */
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { qomChildrenOf } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { isNamedInOptions, type RunningVm } from './running-vm.ts';
@@ -72,7 +72,7 @@ export async function withCurrentObjects(
 
 function createsObject({ name, value }: CommandOption, { id, type }: QemuObject): boolean {
   if (name !== 'object') return false;
-  const settings = Settings.read(value ?? '', 'qom-type');
+  const settings = OptionSettings.read(value ?? '', 'qom-type');
   // dwcp itself replaces one kind of memory backend with another.
   const isSameType = settings.get('qom-type') === type || type.startsWith('memory-backend-');
   return isSameType && settings.get('id') === id;

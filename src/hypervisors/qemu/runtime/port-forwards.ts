@@ -1,5 +1,5 @@
 /** The port forwards of user networks, updated for `hostfwd_add` and `hostfwd_remove`. */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 export interface UserNetwork {
@@ -63,15 +63,15 @@ export const DEFAULT_NETWORK: readonly CommandOption[] = [
   { name: 'net', value: 'user' },
 ];
 
-function userNetworkSettings({ name, value }: CommandOption): Settings | null {
-  const settings = NETWORK_OPTIONS.has(name) ? Settings.read(value ?? '', 'type') : null;
+function userNetworkSettings({ name, value }: CommandOption): OptionSettings | null {
+  const settings = NETWORK_OPTIONS.has(name) ? OptionSettings.read(value ?? '', 'type') : null;
   // `-nic` without a type is a user network.
   return (settings?.get('type') ?? (name === 'nic' ? 'user' : '')) === 'user' ? settings : null;
 }
 
 /** The option's value with exactly these forwards. Null if it has them already. */
 function valueWithForwards(value: string, forwards: readonly string[]): string | null {
-  const settings = Settings.read(value, 'type');
+  const settings = OptionSettings.read(value, 'type');
   const configured = settings.without((key) => key !== 'hostfwd').texts();
   const unchangedForwards = configured.filter(
     (one) =>

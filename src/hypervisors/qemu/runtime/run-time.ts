@@ -47,20 +47,20 @@ export async function describeRunTimeState(
   const mergedBackingFiles = vm.drives.flatMap(({ medium }) =>
     copied.some(({ file }) => file === medium?.file) ? (medium?.backingFiles ?? []) : [],
   );
-  const [watched, runTime, bitmaps] = await Promise.all([
+  const [watchedState, runTimeSettings, bitmaps] = await Promise.all([
     readWatchedState(qmp),
     describeSettings(qmp, args, warnings),
     chooseBitmapsToMigrate({ qmp, options, copied, mergedBackingFiles, warnings }),
     reportUnmigratedFeatures(source, vm.devices, options),
   ]);
-  return { watched, runTime, bitmaps };
+  return { watched: watchedState, runTime: runTimeSettings, bitmaps };
 }
 
 /**
  * Gives a destination QEMU what `describeRunTimeState` found. Throws if it cannot take it. `initialQmp` may
  * be a snapshot, and is asked only for the state before any change.
  */
-export async function adoptRunTimeState(
+export async function applyRunTimeState(
   qmp: QmpClient,
   launch: LaunchData,
   warnings: WarningCollector,

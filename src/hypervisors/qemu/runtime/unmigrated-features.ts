@@ -1,7 +1,7 @@
 /** Names what a source QEMU has and no destination can be given: a refusal, or else a warning. */
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
 import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
@@ -60,10 +60,10 @@ export async function reportUnmigratedFeatures(
       `watchdog ${id} (${type}) arrives with the action of the command line: QEMU does not tell whether a monitor has set another`,
     );
   }
-  const dropped = startupOptions.filter(
+  const droppedOptions = startupOptions.filter(
     (one) => DROPPED_DEBUG_OPTIONS.has(one.name) || isRemoteMonitor(one, startupOptions),
   );
-  for (const { name, value } of dropped)
+  for (const { name, value } of droppedOptions)
     warnings.warn(`the destination QEMU runs without -${name}${value === null ? '' : ` ${value}`}`);
 }
 
@@ -75,7 +75,7 @@ function isRemoteMonitor(option: CommandOption, all: readonly CommandOption[]): 
     return isMonitor && /^(?:tcp:|telnet:|pty)/.test(option.value ?? '');
   }
   return all.some(({ name, value }) => {
-    const settings = Settings.read(value ?? '', 'backend');
+    const settings = OptionSettings.read(value ?? '', 'backend');
     const isRemote = settings.get('port') !== null || settings.get('backend') === 'pty';
     return name === 'chardev' && settings.get('id') === id && isRemote;
   });

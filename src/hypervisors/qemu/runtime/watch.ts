@@ -8,7 +8,7 @@ import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { qomChildrenOf } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { driveName, type QmpBlockInfo, queryBlockDevices } from './blocks.ts';
-import { differsFromUnset } from './compare.ts';
+import { differsFromDefault } from './compare.ts';
 import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
 import { isIoLimiterOrFilter, mediumSettings, objectSettings } from './settings.ts';
@@ -55,7 +55,7 @@ async function buildWatchedState(
     ),
   );
   return Object.fromEntries([
-    ...settings.filter(differsFromUnset).map(({ name, value }) => [name, value]),
+    ...settings.filter(differsFromDefault).map(({ name, value }) => [name, value]),
     ...bitmaps.map((name) => [name, true]),
     ...objects.map(({ id, type }) => [`object ${id}`, type]),
     ...chardevs.map(({ path, type }) => [`chardev ${path.split('/').at(-1)}`, type]),

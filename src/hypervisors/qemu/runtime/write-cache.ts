@@ -1,5 +1,5 @@
 /** Keeps a drive that `drive_add` made in write-through mode, on which its guest may rely. */
-import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { QmpBlockInfo } from './blocks.ts';
 import { isNamedInOptions } from './running-vm.ts';
 
@@ -10,7 +10,7 @@ export function withWriteCache(
   blocks: readonly QmpBlockInfo[],
 ): readonly CommandOption[] {
   return options.map((option) => {
-    const settings = Settings.read(option.value ?? '', 'file');
+    const settings = OptionSettings.read(option.value ?? '', 'file');
     const id = option.name === 'drive' ? settings.get('id') : null;
     if (id === null || isNamedInOptions(id, configured)) return option;
     if (blocks.find(({ device }) => device === id)?.inserted?.cache.writeback !== false)

@@ -16,7 +16,7 @@ export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkState {
 }
 
 /** A failure is returned, not thrown, because the engine can still carry the stream. */
-export function* connectQemu(
+export function* openDedicatedConnection(
   process: QemuProcess,
   connections: DedicatedConnections,
   ticket: number,

@@ -140,7 +140,9 @@ export class DirectOutgoing implements OutgoingMigration {
     const { process } = this.#dependencies.vm;
     switch (effect.type) {
       case 'lastRound':
-        return this.#rounds.lastRound(this.#failIfRamTruncated(this.#runner.answer(effect.tag)));
+        return this.#rounds.sendLastRound(
+          this.#failIfRamTruncated(this.#runner.answer(effect.tag)),
+        );
       case 'checkRamLeftOut':
         return this.#ram.checkSharedRamExcluded(this.#runner.answer(effect.tag));
       case 'throttle':

@@ -16,11 +16,11 @@ import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { needsSwitchoverAck } from '../../../protocols/vmm/settings.ts';
 import {
-  awaitsSwitchover,
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
   stagingBytesFor,
+  waitsForSwitchoverAck,
 } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart } from '../../../protocols/vmm/source/nesting.ts';
 import {
@@ -29,11 +29,11 @@ import {
   prepareStream,
 } from '../../../protocols/vmm/source/prepare.ts';
 import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
-import { isLive, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
+import { isLiveRunState, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
 import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
-import { connectQemu, linkState } from './dedicated.ts';
+import { linkState, openDedicatedConnection } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceDependencies, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
@@ -108,7 +108,7 @@ function* openMemoryTransfer(
       copiesDisks: hasDisks(options),
       hasBitmaps: confirmedBitmapsOf(options).length > 0,
       stagingBytes: stagingBytesFor(offer, options.digestKey),
-      awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
+      awaitsSwitchover: waitsForSwitchoverAck(capabilities, machine['machine'] ?? '', args),
     };
     const choosePath = (previousFailure: string | null): DataPath =>
       chooseDataPath({
@@ -129,7 +129,7 @@ function* openMemoryTransfer(
       canDeferSwitchover: dataPathFacts.awaitsSwitchover,
     };
     if (dedicated !== null && path.ticket !== undefined) {
-      const connectOutcome = yield* connectQemu(vm.process, dedicated, path.ticket);
+      const connectOutcome = yield* openDedicatedConnection(vm.process, dedicated, path.ticket);
       if (connectOutcome.ok) return yield* openStream(context, path, connectOutcome.value);
       const fallbackPath = choosePath(`no dedicated connection: ${connectOutcome.error.message}`);
       return yield* openStream(context, fallbackPath, null);
@@ -151,8 +151,8 @@ function* openStream(
   const { process, memory } = context.vm;
   const { mayThrottle = false, mayPostcopy = false, digestKey } = context.options;
   try {
-    const timesSwitchover = path.route !== 'whole';
-    const features = { controlsSwitchover: timesSwitchover, mayThrottle, mayPostcopy, hasDisks };
+    const controlsSwitchover = path.route !== 'whole';
+    const features = { controlsSwitchover: controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
     yield* dialogueSteps(process, prepareStream(context.settings, features));
     yield* dialogueSteps(
       process,
@@ -160,7 +160,7 @@ function* openStream(
     );
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
     if (context.options.verifies) requireVerifiableRam(digests, path);
-    const dependencies = yield* takeControl(
+    const dependencies = yield* checkAndRecordRunState(
       context,
       context.canDeferSwitchover && needsSwitchoverAck(features),
     );
@@ -185,9 +185,12 @@ function* openDirect(context: OpenContext, isPeerEmpty: boolean): Steps<DirectOu
   try {
     const nestingCheck = startDialogueSteps(process, checkNestingAtStart(description.name));
     yield* dialogueSteps(process, prepareDirect(context.settings, context.hasDisks));
-    const mayNest = yield* nestingCheck;
+    const mayRunNestedGuest = yield* nestingCheck;
     yield* dialogueSteps(process, enableBitmapMigration(confirmedBitmapsOf(context.options), true));
-    dependencies = { ...(yield* takeControl(context, false)), mayRunNestedGuest: mayNest };
+    dependencies = {
+      ...(yield* checkAndRecordRunState(context, false)),
+      mayRunNestedGuest: mayRunNestedGuest,
+    };
   } catch (error) {
     yield* closeUnusedTracking(tracking);
     throw error;
@@ -210,14 +213,17 @@ function* closeUnusedTracking(tracking: Steps<TrackedRam>): Steps<void> {
  * Records whether the operator had already paused the VM, so that a restarted agent resumes only a
  * VM that the migration paused.
  */
-function* takeControl(context: OpenContext, defersSwitchover: boolean): Steps<SourceDependencies> {
+function* checkAndRecordRunState(
+  context: OpenContext,
+  defersSwitchover: boolean,
+): Steps<SourceDependencies> {
   const { process, files } = context.vm;
   const status = runStateOf(yield* dialogueSteps(process, runCommand('query-status')));
   const refusal = refusalOfRunState(context.vm.description.name, status);
   if (refusal !== null) throw refusal;
-  const isPausedByOperator = !isLive(status);
+  const isPausedByOperator = !isLiveRunState(status);
   process.recordPauseCause(pauseCauseWhileMigrating(isPausedByOperator));
-  const socketPath = files.streamSocket(context.options.transferId);
+  const socketPath = files.newStreamSocketPath(context.options.transferId);
   const waitsForPause = defersSwitchover && status === 'running';
   return { ...context, socketPath, isPausedByOperator, waitsForPause };
 }

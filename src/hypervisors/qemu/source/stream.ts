@@ -19,7 +19,7 @@ import {
   StreamSource,
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
-import type { CarrierEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
+import type { StreamTransportEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
 import { isStartOver } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
@@ -38,7 +38,7 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly #connection: DedicatedConnection | null;
   readonly #carrier: Carrier;
   readonly #machine: StreamSource;
-  readonly #runner: SourceRunner<StreamTag, StreamInput, CarrierEffect>;
+  readonly #runner: SourceRunner<StreamTag, StreamInput, StreamTransportEffect>;
 
   constructor(
     dependencies: SourceDependencies,
@@ -165,7 +165,7 @@ export class StreamOutgoing implements OutgoingMigration {
     return passThroughCarrier({ ...carrierOptions, ...window }, defer);
   }
 
-  #perform(effect: CarrierEffect): void {
+  #perform(effect: StreamTransportEffect): void {
     const carrier = this.#carrier;
     switch (effect.type) {
       case 'setReading':

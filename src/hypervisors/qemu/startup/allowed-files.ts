@@ -35,8 +35,8 @@ const FIRMWARE_DIRECTORIES = ['/usr/share', '/usr/lib/ipxe'];
 const RAM_DIRECTORY = /^\/dev\/(?:shm|hugepages)\/?$/;
 const NETWORK_IMAGE_URL = /^(?:(?:nbd|iscsi|nfs|gluster|https?):\/\/|nbd:(?!unix:)|rbd:)/;
 /** Formats that can name other files in a header that dwcp does not read, and how QEMU detects them. */
-const LINKING_FORMAT = /^(?:vmdk|qed|qcow)$/;
-const LINKING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
+const FILE_REFERENCING_FORMATS = /^(?:vmdk|qed|qcow)$/;
+const FILE_REFERENCING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
 
 export function checkDefinedFiles(host: Host, vm: string, args: readonly string[]): void {
   if (!host.qemu.allow?.paths) return;
@@ -137,13 +137,13 @@ function checkNamedPath(
     for (const [, file = ''] of files) checkPathAllowed(toAbsolute(file), policy);
     return;
   }
-  if (/^[^/]*:/.test(name) || drivers.some((each) => LINKING_FORMAT.test(each)))
+  if (/^[^/]*:/.test(name) || drivers.some((each) => FILE_REFERENCING_FORMATS.test(each)))
     throw uncheckableImageError();
   const path = toAbsolute(name);
   checkPathAllowed(path, policy);
   // A raw image starts with whatever its guest wrote there.
   if (drivers.includes('raw') && !drivers.includes('qcow2')) return;
-  if (LINKING_HEADER.test(Buffer.from(readFileHead(path)).toString('latin1')))
+  if (FILE_REFERENCING_HEADER.test(Buffer.from(readFileHead(path)).toString('latin1')))
     throw uncheckableImageError();
   checkImageLinks(path, policy, true);
 }

@@ -6,8 +6,8 @@
 import { execFile } from 'node:child_process';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
-import { requireNeeds } from '../../vmm/host/needs.ts';
+import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
+import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
 import { admitAccount } from '../confinement/admission.ts';
 import { resolveConfinement } from '../confinement/confinement.ts';
 import { checkImageOwners } from '../disks/confined-images.ts';
@@ -33,7 +33,7 @@ export async function checkBoot(
   const { dataDir, qemu } = host;
   const { args, attachments } = parseDefinedTaps(definedArgs);
   checkDefinedFiles(host, vm, args);
-  await requireNeeds(filesToBoot(args), 'start');
+  await requireHostNeedsMet(filesToBoot(args), 'start');
   refuseStaleArguments(dataDir, vm, args);
   const confinement = await resolveConfinement(vm, args);
   await admitAccount(vm, confinement, qemu.allow);
@@ -50,7 +50,7 @@ function checkPortsAndSockets(vm: string, args: readonly string[]): void {
   const nonTpmOptions = readCommandLine(args).filter(
     ({ name, value }) =>
       name !== 'chardev' ||
-      !tpmChardevIds.includes(Settings.read(value ?? '', 'backend').get('id') ?? ''),
+      !tpmChardevIds.includes(OptionSettings.read(value ?? '', 'backend').get('id') ?? ''),
   );
   dryRunArguments(vm, writeCommandLine(nonTpmOptions), '');
 }
@@ -101,5 +101,7 @@ function settingValuesOf(
   impliedKey = 'type',
 ): readonly string[] {
   const options = readCommandLine(args).filter(({ name }) => names.includes(name));
-  return options.flatMap(({ value }) => Settings.read(value ?? '', impliedKey).get(key) ?? []);
+  return options.flatMap(
+    ({ value }) => OptionSettings.read(value ?? '', impliedKey).get(key) ?? [],
+  );
 }

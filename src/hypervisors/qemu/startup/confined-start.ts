@@ -7,7 +7,7 @@ import { execFile } from 'node:child_process';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { Settings } from '../../vmm/command-line.ts';
+import { OptionSettings } from '../../vmm/command-line.ts';
 import {
   ACCOUNT_PROGRAM,
   type Account,
@@ -18,7 +18,7 @@ import { launchQemu, type RunningQemu } from '../../vmm/launch.ts';
 import type { Confinement } from '../confinement/confinement.ts';
 import { withoutImageReopening } from '../disks/confined-images.ts';
 
-export interface ConfinedStart {
+export interface ConfinedStartOptions {
   readonly qemu: QemuBinary;
   readonly args: readonly string[];
   readonly runDirectory: string;
@@ -38,7 +38,7 @@ const HELP_TIMEOUT_MS = 20_000;
 const helpTextByBinary = new Map<string, string>();
 
 /** As `launchQemu`. After a rejection, the caller must kill what runs for the run directory. */
-export async function launchConfined(start: ConfinedStart): Promise<RunningQemu> {
+export async function launchConfined(start: ConfinedStartOptions): Promise<RunningQemu> {
   const { qemu, args, runDirectory, workingDirectory, descriptors, confinement, onProgress } =
     start;
   const { account, root } = confinement;
@@ -77,13 +77,13 @@ export async function launchConfined(start: ConfinedStart): Promise<RunningQemu>
  * calls, because QEMU has no capability left and can gain none.
  */
 function sandboxArguments({ account, deniesResourceControl }: Confinement): readonly string[] {
-  const denied = [
+  const deniedSyscallGroups = [
     'obsolete',
     ...(account === null ? ['elevateprivileges'] : []),
     'spawn',
     ...(deniesResourceControl ? ['resourcecontrol'] : []),
   ];
-  return ['-sandbox', ['on', ...denied.map((what) => `${what}=deny`)].join()];
+  return ['-sandbox', ['on', ...deniedSyscallGroups.map((what) => `${what}=deny`)].join()];
 }
 
 /** `-run-with` replaced `-chroot` in QEMU 9.0 and `-runas` in 10.0. `help` lists the options. */
@@ -98,7 +98,7 @@ export function privilegeDropArguments(
   ): readonly string[] =>
     help.includes(`\n${legacyOption} `)
       ? [legacyOption, value]
-      : ['-run-with', String(Settings.of({ [key]: value }, false))];
+      : ['-run-with', String(OptionSettings.of({ [key]: value }, false))];
   return [
     ...(account === null
       ? []

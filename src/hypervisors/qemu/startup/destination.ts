@@ -9,9 +9,9 @@ import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import type { MemoryHost } from '../../free-memory.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
-import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
+import { warnIfFirmwareDiffers } from '../../vmm/disks/contents/same-files.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
-import { requireNeeds } from '../../vmm/host/needs.ts';
+import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
 import { readDefinition, readDrives } from '../../vmm/inventory.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
 import { checkRamBlocks, readRamBlocks } from '../checks/ram-blocks.ts';
@@ -35,7 +35,7 @@ import { monitorArguments } from '../monitors.ts';
 import type { ArgsAndDescriptors } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
-import { adoptRunTimeState } from '../runtime/run-time.ts';
+import { applyRunTimeState } from '../runtime/run-time.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
 import {
   asDryRunStart,
@@ -62,7 +62,7 @@ export interface DestinationDependencies extends QemuHost {
   readonly files: PlaceableFiles;
   readonly mayPostcopy: boolean;
   /** A dry run, which changes nothing on this host. */
-  readonly isTrial?: boolean;
+  readonly isDryRun?: boolean;
   readonly onProgress?: OnProgress | undefined;
 }
 
@@ -101,7 +101,7 @@ export class DestinationQemu {
       parameters.vm === null ? null : readDefinition(snapshot, workingDirectoryOf(pid)),
       readRamBlocks(snapshot),
       guest.cpu(),
-      warnOfOtherFirmware(description.launch, this.#dependencies.warnings),
+      warnIfFirmwareDiffers(description.launch, this.#dependencies.warnings),
     ]);
     if (parameters.vm === null || actualDefinition === null)
       checkMachine(description, guest.description);
@@ -111,7 +111,7 @@ export class DestinationQemu {
     }
     if (parameters.cpu !== null && cpu !== null) refuseLesserCpu(name, parameters.cpu, cpu);
     checkRamBlocks(name, parameters.ramBlocks, blocks);
-    await adoptRunTimeState(
+    await applyRunTimeState(
       await guest.qmp(),
       description.launch,
       this.#dependencies.warnings,
@@ -140,7 +140,7 @@ export class DestinationQemu {
   async recheck(guest: RealQemuGuest): Promise<void> {
     const { pid } = guest.reference;
     const drives = await readDrives(await guest.qmp(), workingDirectoryOf(pid));
-    await requireNeeds(
+    await requireHostNeedsMet(
       [...filesAtCutover(drives, pid), ...(this.#networks?.needs ?? [])],
       'cutover',
     );
@@ -152,7 +152,7 @@ export class DestinationQemu {
   }
 
   /** A dry run's check of the TPM and the consoles. Returns the arguments that QEMU would get. */
-  async tryWithoutQemu(): Promise<readonly string[]> {
+  async dryRunWithoutQemu(): Promise<readonly string[]> {
     const { description, parameters, warnings } = this.#dependencies;
     const args = await this.#withTpm(parameters.args);
     return withConsolePortsReserved(
@@ -162,7 +162,7 @@ export class DestinationQemu {
   }
 
   #withTpm(args: readonly string[]): Promise<readonly string[]> {
-    const { description, parameters, qemu, runDirectory, isTrial = false } = this.#dependencies;
+    const { description, parameters, qemu, runDirectory, isDryRun = false } = this.#dependencies;
     const vm = description.name;
     return withArrivingTpm({
       vm,
@@ -172,7 +172,7 @@ export class DestinationQemu {
       parameters: parameters.tpm,
       workingDirectory: parameters.workingDirectory,
       allowed: qemu.allow,
-      isTrial,
+      isDryRun,
       warnings: this.#dependencies.warnings,
     });
   }
@@ -209,7 +209,7 @@ export class DestinationQemu {
         onProgress: this.#dependencies.onProgress,
         warnings: this.#dependencies.warnings,
       };
-      return provisionAndLaunch(this.#dependencies.isTrial ? asDryRunStart(start) : start);
+      return provisionAndLaunch(this.#dependencies.isDryRun ? asDryRunStart(start) : start);
     };
     const consoles = {
       vm: description.name,
@@ -219,7 +219,7 @@ export class DestinationQemu {
     const started = await withConsolePortsReserved(consoles, (argsWithConsoles) =>
       networks.launch({ args: argsWithConsoles, descriptors: ram.descriptors }, launch),
     );
-    if (!this.#dependencies.isTrial) chownMonitorSockets(parameters, runDirectory);
+    if (!this.#dependencies.isDryRun) chownMonitorSockets(parameters, runDirectory);
     const declaredFields = { name: description.name, sharedDisks, runDirectory, args, monitors };
     const managed = await manageQemu({
       ...declaredFields,

@@ -10,7 +10,7 @@ import { memoryShortageError } from '../../free-memory.ts';
 import { awaitOwnLoopTurn } from '../../own-turn.ts';
 import { isAlive, pollUntil } from '../../process-control.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
-import { requireNeeds } from '../../vmm/host/needs.ts';
+import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { supportsDryRun } from '../host-files/trial-options.ts';
@@ -40,7 +40,7 @@ export async function checkDestination(
   const { args } = readDestinationParameters(description.launch);
   const refusal = memoryShortageError(description.name, ramParts(args, null), host);
   if (refusal !== null) throw refusal;
-  await requireNeeds(filesNeededOnArrival(description), 'check');
+  await requireHostNeedsMet(filesNeededOnArrival(description), 'check');
   const diskSpace = await checkTargets(host.dataDir, description, reservedTargets);
   const runDirectory = makeRunDirectory(host.dataDir);
   let openedSlot: RealSlot | null = null;
@@ -55,7 +55,7 @@ export async function checkDestination(
       runDirectory,
       former: null,
       mayPostcopy,
-      isTrial: true,
+      isDryRun: true,
     });
     openedSlot = slot;
     if (!supportsDryRun(parameters.args)) return await slot.checkWithoutQemu();

@@ -24,9 +24,9 @@ import {
 import { dryRunArguments } from '../host-files/trial-options.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths, monitorSocketsByLinkPath } from '../monitors.ts';
-import { type ConfinedStart, launchConfined } from './confined-start.ts';
+import { type ConfinedStartOptions, launchConfined } from './confined-start.ts';
 
-export interface StartWithHostNeeds extends ConfinedStart {
+export interface StartWithHostNeeds extends ConfinedStartOptions {
   readonly vm: string;
   readonly permissions: SourcePermissions;
   /** The files that the agent creates once the VM has arrived. */
@@ -138,7 +138,7 @@ export function asDryRunStart(start: StartWithHostNeeds): StartWithHostNeeds {
 
 export function checkDirectories(
   vm: string,
-  { args, confinement }: Pick<ConfinedStart, 'args' | 'confinement'>,
+  { args, confinement }: Pick<ConfinedStartOptions, 'args' | 'confinement'>,
   allowed: QemuAllowed | undefined,
 ): void {
   // A relative path needs none: without its directory, QEMU starts in the agent's.

@@ -39,7 +39,7 @@ export class RealLauncher implements QemuLauncher {
         // agent start tries again.
         attempt(() => {
           if (run.savedSettings() === null) run.saveSettings('unknown');
-          run.writeGuest({ ...record, restoresSettings: true });
+          run.writeGuestRecord({ ...record, restoresSettings: true });
         });
       }
       const runDirectory = run.directory;

@@ -63,7 +63,7 @@ export async function manageQemu(options: ManageOptions): Promise<ManagedQemu> {
   };
   recordSwtpm(runDirectory, process.pid, args);
   const run = new RunRecords(runDirectory);
-  run.writeGuest(record);
+  run.writeGuestRecord(record);
   run.recordPauseCause('own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
   const { directUnderKvm, qemu } = options;

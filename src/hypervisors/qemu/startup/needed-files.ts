@@ -2,7 +2,7 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { FileNeed } from '../../../ports/vmm/needs.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
-import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
+import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
 import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { imageChainOf, isFirmware, parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
@@ -54,7 +54,7 @@ function fileNeedsOf(option: CommandOption): readonly FileNeed[] {
   if (BOOT_FILE_OPTIONS.includes(name))
     return /[ ,]/.test(value ?? '') ? [] : fileNeedIfLocal('file', value);
   if (name === 'object') {
-    const object = Settings.read(value ?? '', 'qom-type');
+    const object = OptionSettings.read(value ?? '', 'qom-type');
     const isSecret = object.get('qom-type') === 'secret';
     return isSecret
       ? fileNeedIfLocal('file', object.get('file'))

@@ -28,7 +28,7 @@ import { reserveMemory, smallPagesBytes } from '../../free-memory.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
 import { isPageTouchedBy } from '../../vmm/direct/touched-pages.ts';
-import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
+import { filesOfDrives, offerDisksForDeduplication } from '../../vmm/disks/references.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { removeRunDirectory } from '../../vmm/run-directory.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
@@ -55,22 +55,22 @@ export interface SlotDependencies {
   readonly runDirectory: string;
   readonly former: GuestReference | null;
   readonly mayPostcopy: boolean;
-  readonly isTrial?: boolean;
+  readonly isDryRun?: boolean;
   readonly onProgress?: OnProgress | undefined;
 }
 
 export class RealSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
-  readonly keepsRam: boolean;
-  readonly mayFillBeforeLaunch: boolean;
-  readonly hasFormerRam: boolean;
+  readonly keepsRamOnQemuExit: boolean;
+  readonly mayFillRamBeforeLaunch: boolean;
+  readonly hasRamFromEarlierAttempt: boolean;
   readonly #dependencies: SlotDependencies;
   readonly #ram: OwnRam;
   readonly #warnings = new WarningCollector();
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #currentQemu: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
-  #keptDisksOffer: StorageOffer | null = null;
+  #sharedDisksOffer: StorageOffer | null = null;
   #isRamMapped = false;
 
   constructor(dependencies: SlotDependencies) {
@@ -92,11 +92,11 @@ export class RealSlot implements DestinationSlot {
       files,
       warnings: this.#warnings,
     });
-    this.#warnings.honour(dependencies.description.launch, HONOURED_EXPECTATIONS);
+    this.#warnings.confirmKnownExpectations(dependencies.description.launch, HONOURED_EXPECTATIONS);
     this.isDirectOffered = parameters.isDirectOffered;
-    this.keepsRam = ram.isKept;
-    this.mayFillBeforeLaunch = mayFillRamBeforeStart(parameters, ram.files);
-    this.hasFormerRam = ram.reusesPreviousRam;
+    this.keepsRamOnQemuExit = ram.outlivesQemu;
+    this.mayFillRamBeforeLaunch = mayFillRamBeforeStart(parameters, ram.files);
+    this.hasRamFromEarlierAttempt = ram.reusesPreviousRam;
   }
 
   get warnings(): MigrationWarnings | null {
@@ -119,7 +119,7 @@ export class RealSlot implements DestinationSlot {
       if (this.#isRamMapped && this.#currentQemu === null)
         await checkRamUntouched(pid, files, this.#ram.files);
       this.#currentQemu = { pid, files };
-      this.#allowDisks();
+      this.#allowSharedDiskReads();
       return {
         guest,
         streamPath: join(runDirectory, 'in'),
@@ -144,7 +144,7 @@ export class RealSlot implements DestinationSlot {
     );
     dryRunArguments(
       description.name,
-      await this.#destination.tryWithoutQemu(),
+      await this.#destination.dryRunWithoutQemu(),
       parameters.workingDirectory,
     );
     this.#warnings.warn(
@@ -165,7 +165,8 @@ export class RealSlot implements DestinationSlot {
   }
 
   mapRam(): DestinationRam {
-    const isFreshRam = this.keepsRam && !this.hasFormerRam && !this.#isRamMapped;
+    const isFreshRam =
+      this.keepsRamOnQemuExit && !this.hasRamFromEarlierAttempt && !this.#isRamMapped;
     this.#isRamMapped = true;
     return {
       ...destinationRam(this.#currentQemu?.files ?? this.#ram.files),
@@ -179,14 +180,17 @@ export class RealSlot implements DestinationSlot {
   }
 
   offerSharedDisks(options: IncomingOptions): SharedDisksOffer {
-    this.#keptDisksOffer = offerDisks(options, uncopiedFiles(options.description));
-    if (this.#currentQemu !== null) this.#allowDisks();
-    return this.#keptDisksOffer;
+    this.#sharedDisksOffer = offerDisksForDeduplication(
+      options,
+      uncopiedFiles(options.description),
+    );
+    if (this.#currentQemu !== null) this.#allowSharedDiskReads();
+    return this.#sharedDisksOffer;
   }
 
   /** The source's list of drives proves nothing. This QEMU's own have passed the allow list. */
-  #allowDisks(): void {
-    this.#keptDisksOffer?.allow(filesOfDrives(this.#destination.drives));
+  #allowSharedDiskReads(): void {
+    this.#sharedDisksOffer?.allow(filesOfDrives(this.#destination.drives));
   }
 
   openDigests(key: DigestKey): RamDigests {

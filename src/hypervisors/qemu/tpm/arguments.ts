@@ -3,8 +3,8 @@ import { dirname, isAbsolute } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import {
   type CommandOption,
+  OptionSettings,
   readCommandLine,
-  Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 
@@ -39,18 +39,18 @@ export function refusePassthroughTpm(vm: string, args: readonly string[]): void 
   });
 }
 
-function tpmBackendOf(options: readonly CommandOption[]): Settings | null {
+function tpmBackendOf(options: readonly CommandOption[]): OptionSettings | null {
   const option = options.find(({ name }) => name === 'tpmdev');
-  return option === undefined ? null : Settings.read(option.value ?? '', 'type');
+  return option === undefined ? null : OptionSettings.read(option.value ?? '', 'type');
 }
 
 function tpmChardevOf(
   options: readonly CommandOption[],
-): { readonly option: CommandOption; readonly settings: Settings } | null {
+): { readonly option: CommandOption; readonly settings: OptionSettings } | null {
   const id = tpmBackendOf(options)?.get('chardev') ?? null;
   if (id === null) return null;
   for (const option of options.filter(({ name }) => name === 'chardev')) {
-    const settings = Settings.read(option.value ?? '', 'backend');
+    const settings = OptionSettings.read(option.value ?? '', 'backend');
     if (settings.get('id') === id && !settings.isOn('server')) return { option, settings };
   }
   return null;

@@ -11,23 +11,23 @@ import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
 import { allSwtpms, type Swtpm, swtpmsListeningAt } from './find-swtpm.ts';
 import type { TpmParameters } from './parameters.ts';
 import { tpmStateOf } from './record.ts';
-import { startSwtpm, swtpmBinary, type TpmClient } from './start-swtpm.ts';
+import { type QemuNeedingTpm, startSwtpm, swtpmBinary } from './start-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
-export interface TpmArrival extends TpmClient {
+export interface TpmArrivalOptions extends QemuNeedingTpm {
   /** Null if the source could not inspect its emulator, or runs an older release. */
   readonly parameters: TpmParameters | null;
   /** The directory against which relative paths resolve. */
   readonly workingDirectory: string;
   readonly allowed: QemuAllowed | undefined;
   /** A dry run, which changes nothing on this host. */
-  readonly isTrial: boolean;
+  readonly isDryRun: boolean;
   readonly warnings: WarningCollector;
 }
 
 /** Returns the arguments with which QEMU reaches its TPM. */
-export async function withArrivingTpm(arrival: TpmArrival): Promise<readonly string[]> {
-  const { vm, args, parameters, isTrial } = arrival;
+export async function withArrivingTpm(arrival: TpmArrivalOptions): Promise<readonly string[]> {
+  const { vm, args, parameters, isDryRun } = arrival;
   refusePassthroughTpm(vm, args);
   const tpmSocket = tpmSocketOf(args);
   if (tpmSocket === null) return args;
@@ -41,11 +41,11 @@ export async function withArrivingTpm(arrival: TpmArrival): Promise<readonly str
   );
   if (waitingSwtpm !== undefined) {
     checkWaitingSwtpm(vm, socket, waitingSwtpm, parameters);
-    return isTrial ? withBlankTpm(arrival, waitingSwtpm) : args;
+    return isDryRun ? withBlankTpm(arrival, waitingSwtpm) : args;
   }
   // Some other emulator waits, or one that this agent may not inspect.
   if (listeners.length === 0 && isListening(socket)) {
-    return isTrial ? withBlankTpm(arrival, null) : args;
+    return isDryRun ? withBlankTpm(arrival, null) : args;
   }
   if (parameters === null || sourceState === null || parameters.keys.length > 0) {
     throw waitingSwtpmRequiredError(vm, socket, parameters, sharesStateDirectory);
@@ -55,7 +55,7 @@ export async function withArrivingTpm(arrival: TpmArrival): Promise<readonly str
   checkDirectory(vm, directory, arrival.allowed);
   checkStateDirectoryWritable(vm, directory);
   if (!sharesStateDirectory) checkTpmDirectoryUnused(vm, directory, arrival.warnings);
-  if (isTrial) return withBlankTpm(arrival, null);
+  if (isDryRun) return withBlankTpm(arrival, null);
   const account = await arrival.account();
   const hasMadeDirectory = !existsSync(directory);
   createMissingDirectories(directory, { permissions: parameters.permissions, account });
@@ -84,7 +84,7 @@ function canReceiveTpmState(
 
 /** A dry run uses a blank TPM in its run directory, and so touches no swtpm and no state. */
 async function withBlankTpm(
-  arrival: TpmArrival,
+  arrival: TpmArrivalOptions,
   waitingSwtpm: Swtpm | null,
 ): Promise<readonly string[]> {
   const { vm, parameters, runDirectory } = arrival;
@@ -154,8 +154,8 @@ function checkTpmDirectoryUnused(vm: string, directory: string, warnings: Warnin
   const activeSwtpm = allSwtpms().find(
     (swtpm) => swtpm.hasClient && tpmStateOf(swtpm)?.directory === directory,
   );
-  const owner = state === null || state.isLeftBehind ? null : state.vm;
-  if (state?.vm === null && !state.isLeftBehind) {
+  const owner = state === null || state.isMarkedOutdated ? null : state.vm;
+  if (state?.vm === null && !state.isMarkedOutdated) {
     warnings.warn(
       `${directory} at the destination holds a TPM state that dwcp does not know; that of "${vm}" takes its place, and the old one is kept beside it`,
     );

@@ -7,10 +7,10 @@ import { isListening } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, swtpmsListeningAt } from './find-swtpm.ts';
 import { tpmStateOf } from './record.ts';
-import { startSwtpm, swtpmBinary, type TpmClient } from './start-swtpm.ts';
+import { type QemuNeedingTpm, startSwtpm, swtpmBinary } from './start-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
-interface TpmBoot {
+interface TpmBootPlan {
   readonly binary: string;
   readonly directory: string;
   /** Null for a new TPM. */
@@ -25,7 +25,7 @@ export function checkTpmBoot(
   vm: string,
   args: readonly string[],
   mayCreate: boolean,
-): TpmBoot | null {
+): TpmBootPlan | null {
   const tpmSocket = tpmSocketOf(args);
   if (tpmSocket === null) return null;
   const socket = resolve(tpmSocket);
@@ -51,7 +51,7 @@ export function checkTpmBoot(
 
 /** Returns the arguments with which QEMU reaches its TPM. */
 export async function withBootTpm(
-  client: TpmClient,
+  client: QemuNeedingTpm,
   mayCreate: boolean,
 ): Promise<readonly string[]> {
   const boot = checkTpmBoot(client.vm, client.args, mayCreate);
@@ -64,7 +64,7 @@ export async function withBootTpm(
   return startSwtpm({ ...client, account, binary: boot.binary, state });
 }
 
-function createFirstGeneration(vm: string, { directory, currentState }: TpmBoot): TpmState {
+function createFirstGeneration(vm: string, { directory, currentState }: TpmBootPlan): TpmState {
   const state = TpmState.create(directory, currentState?.version ?? '2.0');
   if (currentState !== null) copyFileSync(currentState.file, state.file, constants.COPYFILE_EXCL);
   state.makeCurrent(vm, true);
@@ -72,7 +72,7 @@ function createFirstGeneration(vm: string, { directory, currentState }: TpmBoot)
 }
 
 function refuseOutdatedState(vm: string, state: TpmState | null): void {
-  if (!state?.isLeftBehind) return;
+  if (!state?.isMarkedOutdated) return;
   const what = `the TPM state of "${vm}" in ${state.directory} is out of date: the VM has migrated away from it`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Start the VM on the host where it last ran, or copy the state from there. To accept the old state, remove ${join(state.path, 'left')}.`,

@@ -7,7 +7,7 @@ import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { attempt } from '../../../util/steps.ts';
 import { type ProcessIdentity, readStartTicks } from '../../process-control.ts';
-import { Settings } from '../../vmm/command-line.ts';
+import { OptionSettings } from '../../vmm/command-line.ts';
 import {
   allPids,
   commandLine,
@@ -62,10 +62,10 @@ export function allSwtpms(): readonly Swtpm[] {
       workingDirectory,
       environmentVariable('TPM_PATH'),
     );
-    const isInherited = settings.statePath === INHERITED_STATE_DIRECTORY;
+    const isStateDirectoryInherited = settings.statePath === INHERITED_STATE_DIRECTORY;
     return {
       ...settings,
-      statePath: isInherited ? linkTargetOf(`/proc/${pid}/fd/3`) : settings.statePath,
+      statePath: isStateDirectoryInherited ? linkTargetOf(`/proc/${pid}/fd/3`) : settings.statePath,
       process: { pid, startTicks },
       // A daemon has left the directory in which it bound its socket.
       sockets: ownSockets.flatMap(({ name }) =>
@@ -90,7 +90,7 @@ export function readSwtpmArguments(
 ): SwtpmSettings {
   const options = { tpmstate: { type: 'string' } } as const;
   const { values } = parseArgs({ args: [...args], options, strict: false });
-  const state = Settings.read(String(values.tpmstate ?? ''), 'dir');
+  const state = OptionSettings.read(String(values.tpmstate ?? ''), 'dir');
   const uri = state.get('backend-uri');
   const path = uri === null ? (state.get('dir') ?? defaultPath) : /^dir:\/\/(.+)/.exec(uri)?.[1];
   return {

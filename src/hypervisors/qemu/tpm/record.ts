@@ -65,10 +65,10 @@ function readRecordOutcome(runDirectory: string): RecordRead<TpmRecord> {
 }
 
 function findServingSwtpm(socket: string, pid: number): Swtpm | null {
-  const serving = swtpmsListeningAt(resolve(workingDirectoryOf(pid), socket)).filter(
+  const servingSwtpms = swtpmsListeningAt(resolve(workingDirectoryOf(pid), socket)).filter(
     ({ hasClient }) => hasClient,
   );
-  return serving.length === 1 ? (serving[0] ?? null) : null;
+  return servingSwtpms.length === 1 ? (servingSwtpms[0] ?? null) : null;
 }
 
 export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
@@ -131,7 +131,7 @@ async function killSwtpmAndCleanUp(
   // Storage that hangs or fails must not keep a QEMU from being killed.
   await new Promise((resolve) => kill(record.process, resolve));
   const state = tpmStateOf(record);
-  if (hasVmLeft) attempt(() => state?.markLeftBehind());
+  if (hasVmLeft) attempt(() => state?.markOutdated());
   attempt(() => state?.removeIfUnused());
   if (state !== null && record.own?.hasMadeDirectory) attempt(() => rmdirSync(state.directory));
   attempt(() => rmSync(join(runDirectory, TPM_RECORD_FILE)));

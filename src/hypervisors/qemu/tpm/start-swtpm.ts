@@ -28,7 +28,7 @@ const START_TIMEOUT_MS = 20_000;
 const LOG_BYTES_SHOWN = 400;
 
 /** A QEMU that is about to start. */
-export interface TpmClient {
+export interface QemuNeedingTpm {
   readonly vm: string;
   readonly args: readonly string[];
   readonly runDirectory: string;
@@ -36,7 +36,7 @@ export interface TpmClient {
   readonly account: () => Promise<Account | null>;
 }
 
-export interface SwtpmStart extends Omit<TpmClient, 'account'> {
+export interface SwtpmStartOptions extends Omit<QemuNeedingTpm, 'account'> {
   readonly account: Account | null;
   readonly binary: string;
   /** A generation. It is removed again if it is unused when the swtpm is ended. */
@@ -57,7 +57,7 @@ export function swtpmBinary(vm: string): string {
 }
 
 /** Resolves with the arguments that connect QEMU to it. After a failure, the caller must call `endOwnSwtpm`. */
-export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> {
+export async function startSwtpm(start: SwtpmStartOptions): Promise<readonly string[]> {
   const { vm, runDirectory, account, state, isShared = false, hasMadeDirectory = false } = start;
   const socketDirectory = join(runDirectory, SOCKET_DIRECTORY_NAME);
   // The name is unique, because the kernel lists the socket without its directory.
@@ -112,7 +112,7 @@ export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> 
   }
 }
 
-function swtpmArguments({ state, account }: SwtpmStart, socket: string): readonly string[] {
+function swtpmArguments({ state, account }: SwtpmStartOptions, socket: string): readonly string[] {
   return [
     ...['socket', '--terminate', '--tpmstate', `dir=${INHERITED_STATE_DIRECTORY},mode=0600`],
     ...['--ctrl', `type=unixio,path=${socket},mode=0600`],

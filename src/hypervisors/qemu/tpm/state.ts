@@ -91,8 +91,10 @@ export class TpmState {
   }
 
   /** The mark ends when the state changes, as when an operator copies the current one here. */
-  get isLeftBehind(): boolean {
-    return pathExists(this.file) && readTextIfPresent(join(this.path, 'left')) === this.#hash();
+  get isMarkedOutdated(): boolean {
+    return (
+      pathExists(this.file) && readTextIfPresent(join(this.path, 'left')) === this.#hashStateFile()
+    );
   }
 
   /** The same text on two hosts means that they see the same directory. Null if it was never used. */
@@ -110,7 +112,7 @@ export class TpmState {
     if (former?.path === this.path) return;
     const name = basename(this.path);
     const link = join(this.directory, basename(this.file));
-    const isOutdated = former?.isLeftBehind ?? false;
+    const isOutdated = former?.isMarkedOutdated ?? false;
     const backupPath = `${link}.before-${name}`;
     if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !pathExists(backupPath)) {
       linkSync(link, backupPath);
@@ -126,10 +128,10 @@ export class TpmState {
     rmSync(join(this.directory, 'left'), { force: true });
   }
 
-  markLeftBehind(): void {
+  markOutdated(): void {
     if (!this.isCurrent) return;
     const markerPath = join(this.path, 'left');
-    recreateFile(markerPath, this.#hash());
+    recreateFile(markerPath, this.#hashStateFile());
     fsyncPath(markerPath);
   }
 
@@ -148,7 +150,7 @@ export class TpmState {
     return TpmState.current(this.directory, [this.version]);
   }
 
-  #hash(): string {
+  #hashStateFile(): string {
     return createHash('sha256').update(readFileSync(this.file)).digest('hex');
   }
 }

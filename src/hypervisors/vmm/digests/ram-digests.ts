@@ -110,7 +110,7 @@ export async function privateRamAddress(pid: number, memoryBytes: number): Promi
 }
 
 /** Whether this process may read and write the memory of process `pid`. */
-export function canReachMemory(pid: number): boolean {
+export function canAccessProcessMemory(pid: number): boolean {
   try {
     closeSync(openSync(`/proc/${pid}/mem`, constants.O_RDONLY));
     probeProcessPage(pid, 0n);

@@ -15,7 +15,7 @@ import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import {
   expandDigests,
   forEachDifference,
-  perPageRun,
+  perPageDigestRun,
   totalPageCount,
 } from '../../../protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
@@ -26,7 +26,7 @@ import { PAGE_BYTES } from '../memory.ts';
 
 export class ArrivingMemory {
   /** The RAM was untouched. */
-  readonly wasEmpty: boolean;
+  readonly wasRamUntouched: boolean;
   readonly #ram: DestinationRam;
   readonly #digestKey: DigestKey;
   readonly #receiver: PageReceiver;
@@ -46,10 +46,10 @@ export class ArrivingMemory {
     this.#ram = ram;
     this.#digestKey = digestKey;
     try {
-      this.wasEmpty = region.isEmpty;
+      this.wasRamUntouched = region.isEmpty;
       const transfer = { transferId: pagesTransferId(transferId), epoch, digestKey };
       this.#receiver = link.receivePages(
-        { ...transfer, region, isZeroCopy: true, isEmpty: this.wasEmpty },
+        { ...transfer, region, isZeroCopy: true, isEmpty: this.wasRamUntouched },
         (event) => {
           if (!this.#isClosed) onFailure(event.error);
         },
@@ -72,15 +72,15 @@ export class ArrivingMemory {
   }
 
   /** The RAM held only zeros, so the source may skip the pages that its guest never touched. */
-  get wasZeroed(): boolean {
-    return this.wasEmpty || this.#ram.isUnwritten === true;
+  get wasRamAllZeros(): boolean {
+    return this.wasRamUntouched || this.#ram.isUnwritten === true;
   }
 
   /**
    * Revokes the source's write access. Throws if a RAM file lost pages, or if an RDMA device can
    * still write.
    */
-  revoke(): void {
+  revokeWriteAccess(): void {
     if (this.#ram.region.isLost) {
       const what = 'a RAM file of the destination QEMU was truncated, or its file system is full';
       throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
@@ -125,7 +125,7 @@ export class ArrivingMemory {
         correctedDigests.set(receivedDigest, at * PAGE_DIGEST_BYTES);
       }
     });
-    return correctedDigests === null ? scannedDigests : [perPageRun(correctedDigests)];
+    return correctedDigests === null ? scannedDigests : [perPageDigestRun(correctedDigests)];
   }
 
   /**
@@ -146,7 +146,7 @@ export class ArrivingMemory {
    * unchanged from an earlier attempt.
    */
   #withEarlierPages(receivedDigests: Digests, firstPage: number): Digests {
-    if (this.wasZeroed) {
+    if (this.wasRamAllZeros) {
       this.#zeroPageDigest ??= digestOfZeros(this.#digestKey);
       const zeroPageDigest = this.#zeroPageDigest;
       return receivedDigests.map((run) => ({
@@ -156,7 +156,7 @@ export class ArrivingMemory {
     }
     if (this.#earlierDigests === null) return receivedDigests;
     const earlierDigests = this.#earlierDigests.subarray(firstPage * PAGE_DIGEST_BYTES);
-    return [perPageRun(fillMissingDigests(expandDigests(receivedDigests), earlierDigests))];
+    return [perPageDigestRun(fillMissingDigests(expandDigests(receivedDigests), earlierDigests))];
   }
 
   close(): void {

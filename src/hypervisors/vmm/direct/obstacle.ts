@@ -33,14 +33,14 @@ export async function findDirectPathObstacle(
   const writer = await findOtherRamWriter(qmp, pid, ram.files);
   if (writer !== null) return writer;
   await awaitOwnLoopTurn();
-  return tryTracking(pid, ram.files);
+  return findWriteTrackingProblem(pid, ram.files);
 }
 
 /**
  * Tries tracking on this QEMU, which can fail even if the host supports it. The tracker is closed
  * at once, so no tracking state stays in QEMU.
  */
-function tryTracking(pid: number, files: readonly RamFile[]): string | null {
+function findWriteTrackingProblem(pid: number, files: readonly RamFile[]): string | null {
   try {
     const { region, tracker } = trackRam(pid, files);
     tracker.close();

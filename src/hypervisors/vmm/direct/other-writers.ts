@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { processes } from '../../../native.ts';
+import { processAddon } from '../../../native.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { awaitOwnLoopTurn } from '../../own-turn.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
@@ -87,8 +87,8 @@ async function findOutOfProcessDevice(qmp: QmpClient): Promise<string | null> {
   );
   for (const children of lists) {
     const types = Array.from(children, ({ type }) => OUT_OF_PROCESS_TYPE.exec(type)?.[1]);
-    const external = types.find((type) => type !== undefined);
-    if (external !== undefined) return `the back-end of its ${external}`;
+    const outOfProcessType = types.find((type) => type !== undefined);
+    if (outOfProcessType !== undefined) return `the back-end of its ${outOfProcessType}`;
   }
   // Network back-ends are not QOM objects, and only the human monitor lists them.
   try {
@@ -107,7 +107,8 @@ async function findOutOfProcessDevice(qmp: QmpClient): Promise<string | null> {
  * inode.
  */
 function mapsAnyRamFile(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unreadable' {
-  if (!files.some(({ device, inode }) => processes.mayShareFile(pid, device, inode))) return 'no';
+  if (!files.some(({ device, inode }) => processAddon.mayShareFile(pid, device, inode)))
+    return 'no';
   try {
     const text = readFileSync(`/proc/${pid}/maps`, 'utf8');
     return files.some(({ device, inode }) => text.includes(` ${device} ${inode} `)) ? 'yes' : 'no';

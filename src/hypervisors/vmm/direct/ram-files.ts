@@ -54,8 +54,8 @@ export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
     // A backend that QEMU cannot describe counts as not shared.
     const get = <T>(property: string): Promise<T | null> =>
       qmp.ask<T>('qom-get', { path, property }).catch(() => null);
-    const notShared = { reason: `its RAM "${id}" is not in a shared file` };
-    if (!(share ?? (await get<boolean>('share')))) return notShared;
+    const notSharedResult = { reason: `its RAM "${id}" is not in a shared file` };
+    if (!(share ?? (await get<boolean>('share')))) return notSharedResult;
     const type = objects.find((each) => each.path === path)?.type;
     if (type === MEMFD_BACKEND && (await alwaysStreamsMemfd(qmp)))
       return { reason: memfdReason(id) };
@@ -185,11 +185,11 @@ export interface TrackedRam {
 }
 
 export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
-  const hasOwnTables = descriptorLinks(pid).includes('/dev/kvm');
+  const usesKvm = descriptorLinks(pid).includes('/dev/kvm');
   const region = mapRam(files);
   try {
     const tracker = withOpenFiles(files, (ranges) =>
-      trackExternalProcess({ pid, ranges, usesKvm: hasOwnTables }),
+      trackExternalProcess({ pid, ranges, usesKvm: usesKvm }),
     );
     return { region, tracker };
   } catch (error) {

@@ -3,7 +3,7 @@
  * the reader of the disk's blocks.
  */
 import type { Clock } from '../../../ports/clock.ts';
-import type { DiskReader, Lane } from '../../../ports/vmm/disk-host.ts';
+import type { DiskReader, DiskTransferOptions } from '../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk, DiskOffer, OutgoingDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { BLOCK_BYTES } from '../../../protocols/vmm/disks/copied-disks.ts';
@@ -20,7 +20,7 @@ import { MachineRunner } from '../machine-runner.ts';
 export interface DiskSenderDependencies extends OutgoingDisk {
   readonly monitor: Pick<QemuProcess, 'execute'>;
   readonly clock: Clock;
-  readonly lane: Lane;
+  readonly lane: DiskTransferOptions;
   readonly reader: DiskReader;
 }
 
@@ -55,7 +55,7 @@ export class DiskSender {
 
   /** An estimate of the bytes still to be read or acknowledged. */
   get remainingBytes(): number {
-    const unreadBytes = Math.max(0, this.#machine.unreadBytes - this.reader.seenBytes);
+    const unreadBytes = Math.max(0, this.#machine.unreadBytes - this.reader.scannedBytes);
     return unreadBytes + this.reader.counters().pendingPages * BLOCK_BYTES;
   }
 

@@ -54,7 +54,11 @@ export class GuestDisks implements SourceDisks {
    */
   startServer(done: Completion<void>): void {
     const { monitor, processDisks } = this.#dependencies;
-    runDialogue(monitor, startNbdServer(processDisks.socketPath, processDisks.hasSocket()), done);
+    runDialogue(
+      monitor,
+      startNbdServer(processDisks.socketPath, processDisks.hasNbdSocket()),
+      done,
+    );
   }
 
   probeNbdServer(done: Completion<void>): void {
@@ -64,7 +68,7 @@ export class GuestDisks implements SourceDisks {
   stopNbdServer(done: Completion<void>): void {
     runDialogue(
       this.#dependencies.monitor,
-      stopNbdServer(this.#dependencies.processDisks.hasSocket()),
+      stopNbdServer(this.#dependencies.processDisks.hasNbdSocket()),
       done,
     );
   }
@@ -72,7 +76,7 @@ export class GuestDisks implements SourceDisks {
   removeLeftovers(done: Completion<void>): void {
     runDialogue(
       this.#dependencies.monitor,
-      cleanUpAfterDiskCopy(this.#dependencies.processDisks.hasSocket()),
+      cleanUpAfterDiskCopy(this.#dependencies.processDisks.hasNbdSocket()),
       done,
     );
   }

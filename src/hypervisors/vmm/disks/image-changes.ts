@@ -12,15 +12,17 @@ export function applyImageChanges(store: ImageStore, changes: readonly ImageChan
   for (const change of changes) applyChange(store, change);
 }
 
-/** For a paused VM: writes the records that `decide` returns, together and without blocking. */
+/**
+ * For a paused VM: writes the records that `computeWrites` returns, together and without blocking.
+ */
 export function writeRecords(
   { records }: ImageStore,
-  decide: () => readonly RecordWrite[],
+  computeWrites: () => readonly RecordWrite[],
   done: Completion<void>,
 ): Closable | null {
-  const decided = attempt(() => decide().map(({ record }) => record));
-  if (decided.ok) return records.writeAll(decided.value, done);
-  done(decided);
+  const recordsOutcome = attempt(() => computeWrites().map(({ record }) => record));
+  if (recordsOutcome.ok) return records.writeAll(recordsOutcome.value, done);
+  done(recordsOutcome);
   return null;
 }
 

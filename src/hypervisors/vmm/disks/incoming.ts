@@ -33,8 +33,8 @@ import {
 } from '../../../protocols/vmm/disks/incoming.ts';
 import { createTargetIntactCheck } from '../../../protocols/vmm/disks/intact.ts';
 import {
-  dropImage,
-  keepForRetry,
+  deletePartialImage,
+  keepImageForRetry,
   type MigrationIdentity,
   markImagesCurrent,
 } from '../../../protocols/vmm/disks/records.ts';
@@ -104,11 +104,11 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly #initialUsedBytes: readonly number[];
   readonly #targetChecks: readonly (() => void)[];
   /** The source has sent everything, so the images could become the only current ones. */
-  #mayBeComplete = false;
+  #mayImagesBeComplete = false;
   #onArrived: Completion<Guest> = () => {};
   #onSuspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
-  #currentRecordsWrite: Closable | null = null;
+  #markImagesCurrentWrite: Closable | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
@@ -166,7 +166,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   loaded(done: Completion<void>): void {
-    this.#mayBeComplete = true;
+    this.#mayImagesBeComplete = true;
     this.#pendingCallbacks.loaded.push(done);
     this.#runner.send({ type: 'load' });
   }
@@ -200,7 +200,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   detach(): void {
-    this.#currentRecordsWrite?.close();
+    this.#markImagesCurrentWrite?.close();
     this.#runner.send({ type: 'detach' });
     this.#dependencies.memory.detach?.();
   }
@@ -252,10 +252,10 @@ export class IncomingWithDisks implements IncomingGuest {
   /** Keeps the image of a failed migration for a retry, unless it fills its file system. */
   #keepPartialImage(target: TargetImage): void {
     const { host, migration } = this.#dependencies;
-    const isPartial = !this.#mayBeComplete;
+    const isPartial = !this.#mayImagesBeComplete;
     if (isPartial && isPartialImageTooLarge(target, this.#spaceView))
-      applyImageChanges(host, dropImage(target.file));
-    else applyImageChanges(host, keepForRetry(target, migration, host.files, isPartial));
+      applyImageChanges(host, deletePartialImage(target.file));
+    else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));
   }
 
   #flush(done: Completion<void>): void {
@@ -264,7 +264,7 @@ export class IncomingWithDisks implements IncomingGuest {
       for (const [at, { target }] of disks.entries())
         checkAgentSpaceReserve(target, this.#initialUsedBytes[at] ?? 0, this.#spaceView);
     });
-    if (spaceCheck.ok) forAllDisks(disks, ({ writer }, flushed) => writer.flush(flushed), done);
+    if (spaceCheck.ok) forAllDisks(disks, ({ writer }, onFlushed) => writer.flush(onFlushed), done);
     else clock.setTimer(clock.nowUs(), () => done(spaceCheck));
   }
 
@@ -279,7 +279,7 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'closeImages':
         this.#flushTimer?.cancel();
         this.#readySignal?.close();
-        this.#currentRecordsWrite?.close();
+        this.#markImagesCurrentWrite?.close();
         for (const target of targets) reservedTargets.delete(target);
         return forAllDisksSettled(disks, ({ writer }, closed) => writer.close(closed), done);
       case 'loadMemory':
@@ -289,7 +289,7 @@ export class IncomingWithDisks implements IncomingGuest {
         return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
-        this.#currentRecordsWrite = writeRecords(
+        this.#markImagesCurrentWrite = writeRecords(
           host,
           () => markImagesCurrent(migration.vm, files, host),
           done,

@@ -65,7 +65,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   #onRoundReport: Completion<RoundReport> = () => {};
   #onFrozen: Completion<void> = () => {};
   #readySignal: Closable | null = null;
-  #outdatedRecordsWrite: Closable | null = null;
+  #markImagesOutdatedWrite: Closable | null = null;
 
   constructor(dependencies: OutgoingWithDisksDependencies) {
     const { memory, senders, description, options, process, clock } = dependencies;
@@ -86,7 +86,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#onRoundReport = this.#withDisks(done);
+    this.#onRoundReport = this.#withDiskPagesInReport(done);
     this.#runner.send({ type: 'round' });
   }
 
@@ -107,7 +107,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    this.#onRoundReport = this.#withDisks(done);
+    this.#onRoundReport = this.#withDiskPagesInReport(done);
     this.#runner.send({ type: 'stopAndCopy' });
   }
 
@@ -171,7 +171,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'sendReadySignal':
         return this.#sendReadySignal(answer);
       case 'recordDeparture':
-        this.#outdatedRecordsWrite = writeRecords(
+        this.#markImagesOutdatedWrite = writeRecords(
           host,
           () => markImagesOutdated(disks, migration, host.files),
           answer,
@@ -193,7 +193,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
         this.#runner.stopListening();
         this.#readySignal?.close();
         // A mark must not appear after an abort has looked for marks to revoke.
-        this.#outdatedRecordsWrite?.close();
+        this.#markImagesOutdatedWrite?.close();
         for (const sender of senders) sender.close();
         return;
       case 'report':
@@ -215,7 +215,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   /** Wraps `done` to add the disk pages sent from now on to the memory round's report. */
-  #withDisks(done: Completion<RoundReport>): Completion<RoundReport> {
+  #withDiskPagesInReport(done: Completion<RoundReport>): Completion<RoundReport> {
     const { senders, clock } = this.#dependencies;
     const sentPages = (): number => senders.reduce((sum, { reader }) => sum + reader.sentPages, 0);
     const startedUs = clock.nowUs();

@@ -18,7 +18,7 @@ import {
   type PreparationEffect,
 } from '../../../protocols/vmm/disks/preparation.ts';
 import {
-  dropImage,
+  deletePartialImage,
   type ImageChange,
   type MigrationIdentity,
   releaseImage,
@@ -132,15 +132,15 @@ class IncomingPreparation {
     const next = (outcome: Outcome<unknown>): void => this.step(outcome);
     switch (effect.type) {
       case 'sample':
-        return this.#examine();
+        return this.#examineTargets();
       case 'claim':
-        return runSteps(clock, this.#claim(), next);
+        return runSteps(clock, this.#reserveTargets(), next);
       case 'open':
         return this.#open(this.#targets[effect.disk] as TargetImage);
       case 'launch':
-        return this.#launch();
+        return this.#launchQemu();
       case 'connect':
-        return next(attempt(() => this.#connect(this.#memory as IncomingMemory)));
+        return next(attempt(() => this.#createIncomingGuest(this.#memory as IncomingMemory)));
       case 'close':
         return forAllDisksSettled(
           this.#openTargets,
@@ -161,7 +161,7 @@ class IncomingPreparation {
     }
   }
 
-  #examine(): void {
+  #examineTargets(): void {
     const { host, clock, parameters, options, keepsPaths = false } = this.#dependencies;
     const examineSteps = examineTargets(host, parameters.copied, options.description, keepsPaths);
     runSteps(clock, examineSteps, (findingsOutcome) => {
@@ -170,7 +170,7 @@ class IncomingPreparation {
     });
   }
 
-  *#claim(): Steps<void> {
+  *#reserveTargets(): Steps<void> {
     const { host, parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
     const resumedMigrationId = options.former === undefined ? null : options.migrationId;
     const arrival = {
@@ -182,7 +182,7 @@ class IncomingPreparation {
     const targets = findTargets(parameters, this.#targetFindings, host, arrival);
     const { files, records } = host;
     for (const { file } of selectImagesToReclaim(targets, { ...arrival, files, records }))
-      applyImageChanges(host, dropImage(file));
+      applyImageChanges(host, deletePartialImage(file));
     this.#targets = targets;
     for (const target of targets) reservedTargets.add(target);
     const chosen = targets
@@ -193,24 +193,24 @@ class IncomingPreparation {
       checkTargetUntouched(target, found, files);
       this.#undoByTarget.set(target, releaseImage(target, files));
       for (const change of reserveImage(target, this.#migration, files)) {
-        if (change.type === 'writeRecord') yield* this.#record(target, change.record);
+        if (change.type === 'writeRecord') yield* this.#writeTargetRecord(target, change.record);
         else applyImageChanges(host, [change]);
       }
     }
   }
 
   /** Until its record is written, nothing keeps a VM from starting on an image. */
-  *#record(target: TargetImage, record: ImageRecord): Steps<void> {
+  *#writeTargetRecord(target: TargetImage, record: ImageRecord): Steps<void> {
     const { files, records } = this.#dependencies.host;
     const found = files.inspect(target.file);
     const mayBeNew = target.holds === 'zeros' && !found?.isDevice;
     if (mayBeNew) yield* call<void>((done) => files.syncName(target.file, done));
     yield* call<void>((done) => records.writeAll([record], done));
-    const untouched = attempt(() => checkTargetUntouched(target, found, files));
-    if (untouched.ok) return;
+    const untouchedCheck = attempt(() => checkTargetUntouched(target, found, files));
+    if (untouchedCheck.ok) return;
     // The file is somebody else's now, and must stay.
     this.#undoByTarget.set(target, releaseImage({ ...target, holds: 'unknown' }, files));
-    throw untouched.error;
+    throw untouchedCheck.error;
   }
 
   #open(target: TargetImage): void {
@@ -228,7 +228,7 @@ class IncomingPreparation {
     });
   }
 
-  #launch(): void {
+  #launchQemu(): void {
     const launch = (done: Completion<IncomingMemory>): void =>
       this.#dependencies.prepareMemory(
         this.#openTargets.map((opened) => this.#toPlacedImage(opened)),
@@ -240,7 +240,7 @@ class IncomingPreparation {
     });
   }
 
-  #connect(memory: IncomingMemory): void {
+  #createIncomingGuest(memory: IncomingMemory): void {
     const disks = this.#openTargets;
     // Even when no disk is copied, reply with an empty `disks` list. It tells the source that this
     // host has verified the shared disks, which an older release would not do.

@@ -3,7 +3,7 @@
  * VM's disks that are not copied. The link decides whether that pays.
  */
 import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
-import type { StorageOffer, TransferName } from '../../../ports/transport.ts';
+import type { StorageOffer, TransferIdentity } from '../../../ports/transport.ts';
 import { formatDriverNodesOf, imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
@@ -20,7 +20,10 @@ const INDEX_READ_BUDGET = { perMemoryByte: 8, max: 32 * 2 ** 30 };
 const NO_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} };
 
 /** At the destination. No file is opened until the caller allows it. */
-export function offerDisks(options: IncomingOptions, files: readonly string[]): StorageOffer {
+export function offerDisksForDeduplication(
+  options: IncomingOptions,
+  files: readonly string[],
+): StorageOffer {
   const { storage } = options.link;
   const offered = directlyReadableFiles(files);
   return storage && offered.length > 0
@@ -32,7 +35,7 @@ export function offerDisks(options: IncomingOptions, files: readonly string[]): 
  * At the source, uses those of the VM's `files` that the destination offers. Returns an idempotent
  * function that ends this.
  */
-export function useOfferedDisks(
+export function deduplicateWithOfferedDisks(
   options: OutgoingOptions,
   files: readonly string[],
   memoryBytes: number,
@@ -71,6 +74,6 @@ function directlyReadableFiles(files: readonly string[]): readonly string[] {
   return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, OFFERED_FILES_MAX);
 }
 
-function pagesTransferNameOf({ transferId, epoch }: TransferName): TransferName {
+function pagesTransferNameOf({ transferId, epoch }: TransferIdentity): TransferIdentity {
   return { transferId: pagesTransferId(transferId), epoch };
 }

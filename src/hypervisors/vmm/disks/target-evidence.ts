@@ -11,7 +11,7 @@ import {
 import { mayBeUsedVolume, overlaps } from '../../../protocols/volumes/identity.ts';
 import type { TargetEvidence } from '../../../protocols/volumes/overwrite.ts';
 import { call, type Steps } from '../../../util/steps.ts';
-import { findVolume, samplesOf } from '../volumes/inspect.ts';
+import { findVolume, readVolumeSamples } from '../volumes/inspect.ts';
 import { parseSourceVolumes } from '../volumes/schemas.ts';
 
 type Host = ImageStore & { readonly volumes: VolumeHost };
@@ -51,7 +51,7 @@ export function* examineTargets(
       foundVolume.identity.isDevice ||
       disk.mayOverwrite ||
       records.recordsOfFiles([file]).length === 0;
-    const usedAs =
+    const conflictingVolume =
       otherVmVolumes.find(
         ({ identity }) =>
           identity !== null && mayBeUsedVolume(foundVolume, identity, needsThoroughCheck),
@@ -59,13 +59,13 @@ export function* examineTargets(
       (needsThoroughCheck
         ? yield* findUsedVolumeByPath(volumes, otherVmVolumes, foundVolume)
         : null);
-    const samples = needsThoroughCheck ? yield* samplesOf(volumes, file, 'thorough') : null;
+    const samples = needsThoroughCheck ? yield* readVolumeSamples(volumes, file, 'thorough') : null;
     evidence.set(file, {
       found: foundVolume,
       samples,
       sources: sourceVolumes,
       sourceEpoch,
-      usedAs,
+      usedAs: conflictingVolume,
     });
   }
   return { fingerprints, evidence };
@@ -80,7 +80,7 @@ export function* recordVacatedDevices(
   devices: readonly string[],
 ): Steps<void> {
   for (const file of devices) {
-    const samples = (yield* samplesOf(volumes, file, 'thorough'))?.summary;
+    const samples = (yield* readVolumeSamples(volumes, file, 'thorough'))?.summary;
     const { label, writes } = (yield* findVolume(volumes, file)) ?? {};
     const [record] = records.recordsOfFiles([file]);
     if (record?.state === 'left') records.write({ ...record, label, samples, writes });

@@ -78,7 +78,7 @@ export class QemuHandover implements StorageHandover {
 
   ended(): void {
     const { clock, storage } = this.#dependencies;
-    this.#cephForgetsAtUs = clock.nowUs() + storage.cephForgetsAfterMs * 1000;
+    this.#cephForgetsAtUs = clock.nowUs() + storage.cephStaleClientMs * 1000;
   }
 
   *#plan({
@@ -118,9 +118,9 @@ export class QemuHandover implements StorageHandover {
   *#flush(): Steps<void> {
     const { storage, clock } = this.#dependencies;
     this.#runningFlushCount += 1;
-    const flushed = yield* tryCall<void>((done) => storage.flush(this.#filesToFlush, done));
+    const flushOutcome = yield* tryCall<void>((done) => storage.flush(this.#filesToFlush, done));
     this.#runningFlushCount -= 1;
-    if (!flushed.ok) this.#flushError ??= flushed.error;
+    if (!flushOutcome.ok) this.#flushError ??= flushOutcome.error;
     while (this.#runningFlushCount > 0) yield* sleep(clock, POLL_MS);
     if (this.#flushError !== null) throw this.#flushError;
   }

@@ -10,7 +10,7 @@ import { cephThreadIds, type ProcessIdentity } from '../../process-control.ts';
 import { workingDirectoryOf } from '../find-process.ts';
 import { resolveImagePath } from '../inventory.ts';
 
-const HELPER_PROGRAM_PATH = fileURLToPath(
+const CEPH_RELEASE_PROGRAM_PATH = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
 );
 
@@ -20,7 +20,7 @@ export function processStorage(identity: ProcessIdentity): ProcessStorage {
     resolve: (file) => resolveImagePath(file, workingDirectoryOf(pid)),
     flush: (files, done) => completeFromPromise(() => flushOpenFiles(pid, files), done),
     // Ceph's default of 30 s, and the time for which a source may linger.
-    cephForgetsAfterMs: 38_000,
+    cephStaleClientMs: 38_000,
     hasCephClient: () => cephThreadIds(identity).length > 0,
     runCephClient: (done) =>
       completeFromPromise(() => runCephThreads(pid, cephThreadIds(identity)), done),
@@ -80,7 +80,7 @@ async function pageCacheKeyOf(path: string): Promise<string | null> {
 function runCephThreads(pid: number, threads: readonly string[]): Promise<void> {
   return new Promise((resolve, reject) => {
     if (threads.length === 0) throw new Error('QEMU has no threads of a Ceph client');
-    const child = spawn(HELPER_PROGRAM_PATH, [String(pid), ...threads], {
+    const child = spawn(CEPH_RELEASE_PROGRAM_PATH, [String(pid), ...threads], {
       detached: true,
       env: {},
     });

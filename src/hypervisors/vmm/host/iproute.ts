@@ -4,7 +4,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 
 /** One interface, as `ip -j -d link` prints it. */
-export interface Link {
+export interface IpLink {
   readonly ifindex: number;
   readonly ifname: string;
   readonly altnames?: readonly string[];
@@ -88,7 +88,7 @@ export function runProgram(
 }
 
 /** Runs `ip`, `bridge` or `tc`. Rejects with `ERR_DWCP_INCOMPATIBLE`. */
-export function iproute(...argv: readonly string[]): Promise<string> {
+export function runIproute(...argv: readonly string[]): Promise<string> {
   return runProgram({ argv }).catch((cause: Error) => {
     const what = `cannot read or configure the VM's network interfaces: ${cause.message}`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
@@ -143,18 +143,20 @@ export async function queryIprouteJson<T>(
 ): Promise<readonly T[]> {
   const argv = [program, '-j', ...args];
   // A command that failed runs again by itself, to learn its complaint.
-  const text = (await runInBatch(argv)).output ?? (await iproute(...argv));
+  const text = (await runInBatch(argv)).output ?? (await runIproute(...argv));
   return JSON.parse(text.trim() || '[]') as readonly T[];
 }
 
-export function readLinks(): Promise<readonly Link[]> {
+export function readLinks(): Promise<readonly IpLink[]> {
   return queryIprouteJson('ip', '-d', 'link', 'show');
 }
 
 /** Asks only if a bridge filters, because a kernel without VLAN filtering fails the request. */
-export async function readVlans(links: readonly Link[]): Promise<readonly PortVlans[]> {
-  const isFiltered = links.some((link) => isBridge(link) && vlanFilterProtocolOf(link) !== 'off');
-  return isFiltered ? queryIprouteJson('bridge', '-compressvlans', 'vlan', 'show') : [];
+export async function readVlans(links: readonly IpLink[]): Promise<readonly PortVlans[]> {
+  const hasVlanFiltering = links.some(
+    (link) => isBridge(link) && vlanFilterProtocolOf(link) !== 'off',
+  );
+  return hasVlanFiltering ? queryIprouteJson('bridge', '-compressvlans', 'vlan', 'show') : [];
 }
 
 export function vlansOf(all: readonly PortVlans[], name: string): readonly VlanRange[] {
@@ -168,26 +170,26 @@ export function vlansOf(all: readonly PortVlans[], name: string): readonly VlanR
 }
 
 export function findLinkByName(
-  links: readonly Link[],
+  links: readonly IpLink[],
   name: string | null | undefined,
-): Link | undefined {
+): IpLink | undefined {
   return links.find(({ ifname }) => ifname === name);
 }
 
-export function linkKindOf(link: Link): string {
+export function linkKindOf(link: IpLink): string {
   return link.linkinfo?.info_kind ?? 'device';
 }
 
-export function isBridge(link: Link): boolean {
+export function isBridge(link: IpLink): boolean {
   return linkKindOf(link) === 'bridge';
 }
 
-export function linkInfoDataOf(link: Link, key: string): unknown {
+export function linkInfoDataOf(link: IpLink, key: string): unknown {
   return link.linkinfo?.info_data?.[key];
 }
 
 /** The VLAN protocol that a bridge filters by, or `off`. */
-export function vlanFilterProtocolOf(bridge: Link): string {
+export function vlanFilterProtocolOf(bridge: IpLink): string {
   if (!linkInfoDataOf(bridge, 'vlan_filtering')) return 'off';
   return String(linkInfoDataOf(bridge, 'vlan_protocol') ?? '802.1Q');
 }

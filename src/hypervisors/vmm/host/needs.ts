@@ -15,7 +15,7 @@ import { openFdPathsOf } from '../../image-files.ts';
 import { inodeKeyOf } from '../disks/contents/lost-files.ts';
 import { accountNamed, findUnwritableFiles, formatNamedId } from './account.ts';
 import { localListenAddressFor } from './addresses.ts';
-import { findLinkByName, type Link, readLinks } from './iproute.ts';
+import { findLinkByName, type IpLink, readLinks } from './iproute.ts';
 import { isPortTaken } from './tcp-ports.ts';
 
 /** Null if the need is met. */
@@ -40,7 +40,7 @@ export function isHostNeed(need: Need): need is HostNeed {
   return HOST_NEED_KINDS.has(need.kind);
 }
 
-export async function requireNeeds(
+export async function requireHostNeedsMet(
   needs: readonly HostNeed[],
   occasion: NeedsCheckOccasion,
 ): Promise<void> {
@@ -50,8 +50,8 @@ export async function requireNeeds(
 export async function findUnmetHostNeeds(
   needs: readonly HostNeed[],
 ): Promise<readonly UnmetNeed[]> {
-  const hasLinks = needs.some(({ kind }) => kind === 'bridge' || kind === 'interface');
-  const links = hasLinks ? await readLinks() : [];
+  const hasInterfaceNeeds = needs.some(({ kind }) => kind === 'bridge' || kind === 'interface');
+  const links = hasInterfaceNeeds ? await readLinks() : [];
   return findUnmetNeeds(needs, async (need) => {
     if (need.kind === 'file') return checkFileNeed(need);
     if (need.kind === 'address') return checkAddressNeed(need);
@@ -73,14 +73,14 @@ export async function findUnmetNeeds<N extends Need>(
   }
   const unmet: UnmetNeed[] = [];
   for (const need of needs) {
-    const finding = await find(need);
-    if (finding !== null) unmet.push({ need, ...finding });
+    const needProblem = await find(need);
+    if (needProblem !== null) unmet.push({ need, ...needProblem });
   }
   return unmet;
 }
 
 async function checkFileNeed({ path, use, writer, openInPid }: FileNeed): Promise<NeedProblem> {
-  const makeFinding = (state: string, hint = MISSING_FILE_HINTS[use]): NeedProblem => ({
+  const makeProblem = (state: string, hint = MISSING_FILE_HINTS[use]): NeedProblem => ({
     problem: `the ${use} ${path} ${state}`,
     hint,
   });
@@ -91,17 +91,17 @@ async function checkFileNeed({ path, use, writer, openInPid }: FileNeed): Promis
   // On NFS with root_squash, QEMU's user may see what the agent may not.
   if (errno === 'EACCES') return null;
   if (errno !== null)
-    return makeFinding(errno === 'ENOENT' ? 'is missing' : `is unusable (${errno})`);
+    return makeProblem(errno === 'ENOENT' ? 'is missing' : `is unusable (${errno})`);
   const openFiles = openInPid === undefined ? null : openFdPathsOf(openInPid);
   if (openFiles !== null && !openFiles.map(inodeKeyOf).includes(inodeKeyOf(path)))
-    return makeFinding('was replaced after QEMU opened it');
+    return makeProblem('was replaced after QEMU opened it');
   const account = writer && process.geteuid?.() === 0 ? await accountNamed(writer) : null;
   if (account === null) return null;
   const { user, group } = account;
   const { groups } = (user.name && (await accountNamed(user.name))) || account;
   const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
   if ((await findUnwritableFiles(ids, '/', [path])).length === 0) return null;
-  return makeFinding(
+  return makeProblem(
     `is not writable for QEMU's user ${formatNamedId(user)}`,
     'Give that user the same number on all hosts, and access to the file.',
   );
@@ -109,7 +109,7 @@ async function checkFileNeed({ path, use, writer, openInPid }: FileNeed): Promis
 
 function checkInterfaceNeed(
   { kind, name, tap }: InterfaceNeed,
-  links: readonly Link[],
+  links: readonly IpLink[],
 ): NeedProblem {
   const hint = `Create ${name} on that host.`;
   if (!links.some(({ ifname, altnames }) => ifname === name || altnames?.includes(name)))

@@ -6,8 +6,8 @@
 
 import {
   attachQemu,
+  attachStreamSocket,
   digestTableOf,
-  giveConnection,
   type NativeQemuTarget,
   type NativeRegion,
   openQemuTarget,
@@ -25,7 +25,7 @@ import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
-import { canReachMemory, ramAddress } from '../digests/ram-digests.ts';
+import { canAccessProcessMemory, ramAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 /**
@@ -49,7 +49,7 @@ export class QemuFeeder implements Feeder {
   readonly #qemuTarget: NativeQemuTarget;
   readonly #controlStream: ByteReceiver;
   #separatePages: SeparatePages | null = null;
-  #isUnparsed = false;
+  #isStreamUnparsed = false;
   #hasRamEnded = false;
   #isQemuLost = false;
   #connection: DedicatedConnection | null = null;
@@ -63,7 +63,7 @@ export class QemuFeeder implements Feeder {
     const { link, transferId, epoch, digestKey, description, mayPostcopy } = options.incoming;
     // In post-copy QEMU must load each page itself, to know which it has. A source without a digest
     // key runs an older release.
-    this.acceptsSeparatePages = !mayPostcopy && digestKey !== null && canReachMemory(pid());
+    this.acceptsSeparatePages = !mayPostcopy && digestKey !== null && canAccessProcessMemory(pid());
     const listenPath = `${qemuSocketPath}.c`;
     const ramPages = description.memoryBytes / PAGE_BYTES;
     this.#qemuTarget = openQemuTarget(
@@ -89,7 +89,7 @@ export class QemuFeeder implements Feeder {
     }
   }
 
-  allowConnection(): ((connection: DedicatedConnection) => void) | null {
+  allowDedicatedConnection(): ((connection: DedicatedConnection) => void) | null {
     const { memoryBytes } = this.#options.incoming.description;
     const pid = this.#pid();
     const address = ramAddress(pid, memoryBytes);
@@ -99,7 +99,7 @@ export class QemuFeeder implements Feeder {
         // The address is of no use in a replacement QEMU. The source then starts over.
         if (this.#isQemuLost) return connection.close();
         this.#connection = connection;
-        giveConnection(this.#qemuTarget, connection.fd(), { pid, address, memoryBytes });
+        attachStreamSocket(this.#qemuTarget, connection.fd(), { pid, address, memoryBytes });
       });
   }
 
@@ -108,7 +108,7 @@ export class QemuFeeder implements Feeder {
   }
 
   get canFeedReplacement(): boolean {
-    return !this.#isClosed && !this.#isUnparsed && !this.#hasRamEnded;
+    return !this.#isClosed && !this.#isStreamUnparsed && !this.#hasRamEnded;
   }
 
   get hasBegun(): boolean {
@@ -116,7 +116,7 @@ export class QemuFeeder implements Feeder {
   }
 
   replace(qemuPath: string): void {
-    this.#loseQemu();
+    this.#markQemuLost();
     if (attachQemu(this.#qemuTarget, qemuPath, this.acceptsSeparatePages ? this.#pid() : null))
       return;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the destination QEMU died as its stream began', {
@@ -163,15 +163,15 @@ export class QemuFeeder implements Feeder {
     switch (event.type) {
       case 'passThrough':
       case 'dedicated':
-        this.#isUnparsed = true;
+        this.#isStreamUnparsed = true;
         return;
       case 'pages':
-        return this.#receivePages();
+        return this.#openPageReceiver();
       case 'ramEnded':
         this.#hasRamEnded = true;
         return this.#awaitLastPages();
       case 'lost':
-        this.#loseQemu();
+        this.#markQemuLost();
         return this.#options.onLost();
       case 'unplaced':
         throw pageWriteError(event.message);
@@ -180,7 +180,7 @@ export class QemuFeeder implements Feeder {
     }
   }
 
-  #receivePages(): void {
+  #openPageReceiver(): void {
     const { link, transferId, epoch, digestKey, description } = this.#options.incoming;
     const ram = this.#qemuTarget.ram();
     if (ram === null) return;
@@ -215,7 +215,7 @@ export class QemuFeeder implements Feeder {
     this.#fedDigestTable = (firstPage, pageCount) => table(firstRamPage + firstPage, pageCount);
   }
 
-  #loseQemu(): void {
+  #markQemuLost(): void {
     this.#isQemuLost = true;
     this.#connection?.close();
   }

@@ -23,8 +23,10 @@ export async function findNumaBlocks(
 ): Promise<readonly NumaBlock[]> {
   const backends = listOf(await qmp.ask('query-memdev'));
   if (backends.length < 2) return [];
-  const modules = listOf(await qmp.ask('query-memory-devices'));
-  const moduleBackends = modules.map((module) => fieldsOf(module['data'])['memdev']);
+  const memoryDevices = listOf(await qmp.ask('query-memory-devices'));
+  const memoryDeviceBackends = memoryDevices.map(
+    (memoryDevice) => fieldsOf(memoryDevice['data'])['memdev'],
+  );
   const askHumanMonitor = async (line: string): Promise<string> =>
     String(await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfRefused));
   const ranges = [...(await askHumanMonitor('info mtree -f')).matchAll(MTREE_RAM_LINE)];
@@ -33,7 +35,7 @@ export async function findNumaBlocks(
     const path = `/objects/${id}`;
     const [, start, name, offset = '0'] =
       ranges.find(([, , region]) => region === id || region === path) ?? [];
-    if (name === undefined || moduleBackends.includes(path)) continue;
+    if (name === undefined || memoryDeviceBackends.includes(path)) continue;
     const [, regionName, hostAddress = ''] =
       GPA2HVA_REPLY.exec(await askHumanMonitor(`gpa2hva 0x${start}`)) ?? [];
     if (regionName !== name) return [];

@@ -104,7 +104,7 @@ export class PageCarrier implements Carrier {
     if (this.#isClosed) return;
     switch (event.type) {
       case 'pages': {
-        const opened = attempt(() => this.#sendPages());
+        const opened = attempt(() => this.#openPageSender());
         return opened.ok ? undefined : this.#reportFailure(opened.error);
       }
       case 'passThrough':
@@ -121,7 +121,7 @@ export class PageCarrier implements Carrier {
     }
   }
 
-  #sendPages(): void {
+  #openPageSender(): void {
     const { link, transferId, epoch, profile } = this.#options;
     const region = this.#streamSplitter.pages();
     if (region === null) return;
@@ -136,14 +136,14 @@ export class PageCarrier implements Carrier {
     } finally {
       region.close();
     }
-    link.cache?.((done) => completeFromPromise(() => this.#openRam(), done));
+    link.cache?.((done) => completeFromPromise(() => this.#openPrivateRam(), done));
   }
 
   /**
    * The cache must read the RAM during the migration, because afterwards this QEMU is killed. RAM in
    * a file is left out: reading would fill the holes by which verification knows a balloon's pages.
    */
-  async #openRam(): Promise<NativeRegion | null> {
+  async #openPrivateRam(): Promise<NativeRegion | null> {
     const { pid, memoryBytes } = this.#qemu;
     const address = await privateRamAddress(pid, memoryBytes);
     return address === null ? null : openProcessRam(pid, address, memoryBytes);

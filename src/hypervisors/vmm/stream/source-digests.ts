@@ -18,14 +18,16 @@ export async function openSourceDigests(
     ),
     findNumaBlocks(qmp, memoryBytes),
   ]);
-  const hasModules = (sizes['plugged-memory'] ?? 0) > 0;
+  const hasPluggedMemory = (sizes['plugged-memory'] ?? 0) > 0;
   // QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
   // content no longer matters, so it gets a marker that matches any page. Without a digest key, the
   // destination runs an older release, which would mistake that marker for a digest.
   const marksDiscarded = hasBalloon && key !== null;
   return {
     ...openRamDigests({ pid, memoryBytes, nodes, marksDiscarded }, key),
-    coverageWarning: hasModules ? 'memory modules are verified only on the direct path' : null,
+    coverageWarning: hasPluggedMemory
+      ? 'memory modules are verified only on the direct path'
+      : null,
     blocks: nodes.map(({ name }) => name),
   };
 }

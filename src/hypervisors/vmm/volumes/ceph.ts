@@ -15,7 +15,7 @@ const ANSWER_TIMEOUT_MS = 5_000;
 /** The snapshot id with which the kernel's client names the image itself. */
 const NO_SNAPSHOT_ID = 2n ** 64n - 2n;
 
-const clusterQueues = new KeyedSerialQueue();
+const cephClusterQueues = new KeyedSerialQueue();
 
 export interface CephAccess {
   readonly qemu?: QemuBinary | undefined;
@@ -29,7 +29,7 @@ export async function findCephImage(
   access: CephAccess,
 ): Promise<FoundVolume | null> {
   const output = mayReadCephConfig(image.conf, access)
-    ? await runCephProgram(image, access).catch(() => '')
+    ? await runRbdIdProgram(image, access).catch(() => '')
     : '';
   if (output === 'missing') return null;
   const uniqueNames = /^[\da-f-]{36}:\d+:\w+$/.test(output)
@@ -46,14 +46,14 @@ function mayReadCephConfig(conf: string, { qemu, trustedFiles = [] }: CephAccess
   );
 }
 
-async function runCephProgram(
+async function runRbdIdProgram(
   { user, conf, monitors, pool, namespace, image }: CephImage,
   { qemu }: CephAccess,
 ): Promise<string> {
   const args = [user, conf, monitors, pool, namespace, image];
   // The time in the queue counts, so that a cluster that hangs delays each caller only once.
   const signal = AbortSignal.timeout(ANSWER_TIMEOUT_MS);
-  return await clusterQueues.run(`${conf} ${monitors}`, async () => {
+  return await cephClusterQueues.run(`${conf} ${monitors}`, async () => {
     signal.throwIfAborted();
     const env = { ...process.env, ...qemu?.env };
     return (await promisify(execFile)(RBD_ID_PROGRAM, args, { env, signal })).stdout;

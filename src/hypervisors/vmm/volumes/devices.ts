@@ -54,10 +54,10 @@ export async function deviceLabelOf(sysfsDirectory: string): Promise<string> {
 /** See `FoundVolume.writes`. */
 export async function readWriteCounters(sysfsDirectory: string): Promise<string | undefined> {
   const counters = (await readSysfsAttribute(sysfsDirectory, 'stat')).split(/\s+/);
-  const [written, discarded] = [counters[6], counters[13]];
+  const [written, discardedSectors] = [counters[6], counters[13]];
   // A device that a VM has run on counts nothing only if its statistics are turned off.
   if (!Number(written)) return undefined;
-  return `${kernelBootId()} ${await readSysfsAttribute(sysfsDirectory, 'diskseq')} ${written} ${discarded}`;
+  return `${kernelBootId()} ${await readSysfsAttribute(sysfsDirectory, 'diskseq')} ${written} ${discardedSectors}`;
 }
 
 /** The file that a loop device shows in full. Null for other devices, and if it is out of sight. */
@@ -79,9 +79,9 @@ async function stackedDeviceSuffix(sysfsDirectory: string): Promise<string | nul
   return (await readSysfsAttribute(sysfsDirectory, 'md/level')) === '' ? null : '/md';
 }
 
-async function rbdImageNames(mapping: string): Promise<readonly string[]> {
+async function rbdImageNames(rbdSysfsDirectory: string): Promise<readonly string[]> {
   const keys = ['cluster_fsid', 'pool_id', 'image_id', 'snap_id'];
-  const ids = await Promise.all(keys.map((key) => readSysfsAttribute(mapping, key)));
+  const ids = await Promise.all(keys.map((key) => readSysfsAttribute(rbdSysfsDirectory, key)));
   return ids.includes('') ? [] : [`rbd:${ids.join(':')}`];
 }
 

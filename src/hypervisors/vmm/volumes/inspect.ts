@@ -23,7 +23,7 @@ export function* isVolumeUnchanged(
   return yield* call<boolean>((done) => host.isUnchanged?.(file, { localId, probe }, done));
 }
 
-export function samplesOf(
+export function readVolumeSamples(
   host: VolumeHost,
   file: string,
   depth: SampleDepth,

@@ -41,8 +41,8 @@ export async function readProbeTokens(image: string): Promise<readonly string[] 
   const [directory, imageMount] = [await mountIdOf(dirname(image)), await mountIdOf(image)];
   if (directory !== null && imageMount !== null && directory !== imageMount) return null;
   return withFile(probePathOf(image), READ_FLAGS, async (probe) => {
-    const [recordedInode, ...tokens] = await linesOf(probe);
-    const actualInode = await inodeLine(probe, image);
+    const [recordedInode, ...tokens] = await readProbeLines(probe);
+    const actualInode = await probeInodeLine(probe, image);
     return recordedInode === actualInode || [recordedInode, actualInode].includes(NO_INODE)
       ? tokens
       : [];
@@ -55,7 +55,7 @@ export async function readProbeTokens(image: string): Promise<readonly string[] 
 /** Whether a valid probe beside `image` holds `token`. Rejects if it cannot be read. */
 export function hasProbeToken(image: string, token: string): Promise<boolean> {
   return withFile(probePathOf(image), READ_FLAGS, async (probe) => {
-    const [recordedInode, ...tokens] = await linesOf(probe);
+    const [recordedInode, ...tokens] = await readProbeLines(probe);
     if (!tokens.includes(token)) return false;
     return (
       recordedInode === NO_INODE ||
@@ -64,7 +64,7 @@ export function hasProbeToken(image: string, token: string): Promise<boolean> {
   });
 }
 
-async function linesOf(probe: FileHandle): Promise<readonly string[]> {
+async function readProbeLines(probe: FileHandle): Promise<readonly string[]> {
   const { buffer, bytesRead } = await probe.read(
     Buffer.alloc(PROBE_FILE_BYTES_MAX),
     0,
@@ -75,10 +75,10 @@ async function linesOf(probe: FileHandle): Promise<readonly string[]> {
 }
 
 export function writeProbe(image: string, purpose: ProbePurpose): Promise<string | null> {
-  return probeWriteQueues.run(image, () => addToken(image, purpose));
+  return probeWriteQueues.run(image, () => addProbeToken(image, purpose));
 }
 
-async function addToken(image: string, purpose: ProbePurpose): Promise<string | null> {
+async function addProbeToken(image: string, purpose: ProbePurpose): Promise<string | null> {
   const existingTokens = await readProbeTokens(image);
   if (existingTokens === null) return null;
   const token = `${purpose}-${randomBytes(16).toString('hex')}`;
@@ -89,7 +89,7 @@ async function addToken(image: string, purpose: ProbePurpose): Promise<string | 
   const temporaryPath = join(dirname(image), `.dwcp-${token}`);
   try {
     await withFile(temporaryPath, 'wx', async (probe) => {
-      await probe.writeFile([await inodeLine(probe, image), ...tokens].join('\n'));
+      await probe.writeFile([await probeInodeLine(probe, image), ...tokens].join('\n'));
       // Another host's agent may be another user. Some file systems have no modes to change.
       await probe.chmod(0o644).catch(() => {});
       await probe.sync();
@@ -106,7 +106,7 @@ function probePathOf(image: string): string {
   return join(dirname(image), `.${basename(image)}.dwcp`);
 }
 
-async function inodeLine(probe: FileHandle, image: string): Promise<string> {
+async function probeInodeLine(probe: FileHandle, image: string): Promise<string> {
   const { ino } = await probe.stat({ bigint: true });
   return (await hasStableInodes(image)) ? String(ino) : NO_INODE;
 }

@@ -43,10 +43,10 @@ export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSa
 function sampleOffsetsOf(sizeBytes: number, sampleBytes: number): readonly number[] {
   const last = Math.max(0, Math.ceil(sizeBytes / sampleBytes) - 1);
   const head = Array.from({ length: HEAD_BYTES / sampleBytes }, (_, at) => Math.min(at, last));
-  const spread = Array.from({ length: SPREAD_SAMPLE_COUNT }, (_, at) =>
+  const spreadSampleIndexes = Array.from({ length: SPREAD_SAMPLE_COUNT }, (_, at) =>
     Math.floor(((at + 1) * last) / SPREAD_SAMPLE_COUNT),
   );
-  return [...new Set([...head, ...spread])].map((index) => index * sampleBytes);
+  return [...new Set([...head, ...spreadSampleIndexes])].map((index) => index * sampleBytes);
 }
 
 /** O_DIRECT needs memory that begins at a page, which in JavaScript only WebAssembly's does. */

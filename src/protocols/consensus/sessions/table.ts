@@ -76,7 +76,7 @@ export class SessionTable {
 
   #open(index: number): SessionResult {
     assert(!this.#sessions.has(index), `only one session opens at index ${index}`);
-    if (this.#sessions.size >= this.#limits.sessions) this.#evict();
+    if (this.#sessions.size >= this.#limits.sessions) this.#evictLeastRecentlyUsed();
     this.#sessions.set(index, {
       id: index,
       lastUsedIndex: index,
@@ -86,7 +86,7 @@ export class SessionTable {
     return { kind: 'opened', session: index };
   }
 
-  #evict(): void {
+  #evictLeastRecentlyUsed(): void {
     let oldest: Session | null = null;
     for (const session of this.#sessions.values()) {
       if (oldest === null || session.lastUsedIndex < oldest.lastUsedIndex) oldest = session;

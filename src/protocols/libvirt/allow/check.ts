@@ -215,7 +215,7 @@ function checkValueAllowed(
 ): ReferencedPath[] {
   if (rule instanceof RegExp) return rule.test(value) ? [] : refuse(displayName);
   if (typeof rule === 'object') {
-    if (!rule.trusted.test(value) && !policy.trustedFiles?.includes(value))
+    if (!rule.trustedPattern.test(value) && !policy.trustedFiles?.includes(value))
       throw refusal(
         vm,
         displayName,

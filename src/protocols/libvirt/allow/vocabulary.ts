@@ -12,9 +12,11 @@ export type PathUse = 'image' | 'nvram' | 'firmware' | 'output';
 /** A value must match a pattern, or be a path, a network or a storage server that this host allows. */
 export type ValueRule = RegExp | PathUse | 'network' | 'server' | TrustedFileRule;
 
-/** A file that decides which code runs. The host must list it, unless it matches `trusted`. */
+/**
+ * A file that decides which code runs. The host must list it, unless it matches `trustedPattern`.
+ */
 interface TrustedFileRule {
-  readonly trusted: RegExp;
+  readonly trustedPattern: RegExp;
 }
 
 export interface SectionSchema {
@@ -28,13 +30,13 @@ const ANY_TEXT = /(?:)/;
 const NO_MATCH = /(?!)/;
 const splitWords = (list: string): string[] => list.trim().split(/\s+/);
 const oneOf = (list: string): RegExp => new RegExp(`^(?:${splitWords(list).join('|')})$`);
-const section = (elements: string, rules: SectionSchema['rules'] = {}): SectionSchema => ({
+const sectionSchema = (elements: string, rules: SectionSchema['rules'] = {}): SectionSchema => ({
   elements: splitWords(elements),
   rules,
 });
-const deviceSection = (elements: string, rules: SectionSchema['rules'] = {}): SectionSchema =>
-  section(`address alias acpi boot driver model target zpci ${elements}`, rules);
-const sameSectionFor = (names: string, one: SectionSchema): Record<string, SectionSchema> =>
+const deviceSectionSchema = (elements: string, rules: SectionSchema['rules'] = {}): SectionSchema =>
+  sectionSchema(`address alias acpi boot driver model target zpci ${elements}`, rules);
+const sameSchemaForSections = (names: string, one: SectionSchema): Record<string, SectionSchema> =>
   Object.fromEntries(splitWords(names).map((name) => [name, one]));
 
 /** A file may be exempt from relabelling. A label of its own could give it to any user. */
@@ -48,24 +50,27 @@ const IMAGE_FORMAT_PATTERN = oneOf('raw qcow2');
 export const DOMAIN_TYPE_PATTERN: RegExp = oneOf('kvm qemu');
 
 export const DOMAIN_SECTIONS: Readonly<Record<string, SectionSchema>> = {
-  ...sameSectionFor(
+  ...sameSchemaForSections(
     `name uuid hwuuid genid maxMemory memory currentMemory memoryBacking memtune numatune vcpu vcpus iothreads
      iothreadids defaultiothread cputune cpu features clock pm perf keywrap on_poweroff on_reboot on_crash
      on_lockfailure throttlegroups`,
     { elements: 'any', rules: { 'clock@timezone': /^[\w/+-]+$/ } },
   ),
-  ...sameSectionFor('title description', section('', { title: ANY_TEXT, description: ANY_TEXT })),
-  blkiotune: section(
+  ...sameSchemaForSections(
+    'title description',
+    sectionSchema('', { title: ANY_TEXT, description: ANY_TEXT }),
+  ),
+  blkiotune: sectionSchema(
     'weight device path read_bytes_sec write_bytes_sec read_iops_sec write_iops_sec',
     { path: /^\/dev\// },
   ),
-  resource: section('partition fibrechannel', { partition: /^\/machine(?:\/\w[\w.-]*)*$/ }),
-  sysinfo: section('bios system baseBoard chassis oemStrings entry', {
+  resource: sectionSchema('partition fibrechannel', { partition: /^\/machine(?:\/\w[\w.-]*)*$/ }),
+  sysinfo: sectionSchema('bios system baseBoard chassis oemStrings entry', {
     entry: ANY_TEXT,
     'entry@name': ANY_TEXT,
     'entry@file': 'image',
   }),
-  os: section(
+  os: sectionSchema(
     'type boot bootmenu smbios bios firmware feature loader nvram source seclabel kernel initrd dtb shim cmdline acpi table',
     {
       ...NO_RELABEL_RULE,
@@ -83,16 +88,17 @@ export const DOMAIN_SECTIONS: Readonly<Record<string, SectionSchema>> = {
     },
   ),
   // libvirt replaces the labels of a dynamic one. A static one could run QEMU as root.
-  seclabel: section('label imagelabel', { 'seclabel@type': oneOf('dynamic none') }),
+  seclabel: sectionSchema('label imagelabel', { 'seclabel@type': oneOf('dynamic none') }),
 };
 
 export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
-  emulator: section('', {
+  emulator: sectionSchema('', {
     emulator: {
-      trusted: /^\/usr\/(?:local\/)?(?:bin|libexec)\/(?:qemu-system-\w+|qemu-kvm|kvm)(?:-spice)?$/,
+      trustedPattern:
+        /^\/usr\/(?:local\/)?(?:bin|libexec)\/(?:qemu-system-\w+|qemu-kvm|kvm)(?:-spice)?$/,
     },
   }),
-  disk: deviceSection(
+  disk: deviceSectionSchema(
     `source seclabel host auth secret encryption backingStore format readonly shareable serial wwn vendor product
      geometry blockio metadata_cache max_size iothreads iothread queue iotune group_name size_iops_sec
      config snapshot initiator iqn reservations reconnect timeout readahead ssl cookies cookie slices slice
@@ -111,7 +117,7 @@ export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
       'source@protocol': oneOf('rbd iscsi nbd gluster http https ftp ftps'),
       'source@name': ANY_TEXT,
       'source@query': ANY_TEXT,
-      'config@file': { trusted: /^\/etc\/ceph\/[\w.-]+\.conf$/ },
+      'config@file': { trustedPattern: /^\/etc\/ceph\/[\w.-]+\.conf$/ },
       'host@name': 'server',
       'host@transport': oneOf('tcp unix'),
       'host@socket': 'output',
@@ -123,17 +129,17 @@ export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
       cookie: ANY_TEXT,
     },
   ),
-  lease: section('lockspace key target', { 'target@path': 'image' }),
-  hostdev: deviceSection('source vendor product', { 'hostdev@mode': /^subsystem$/ }),
-  interface: deviceSection(
+  lease: sectionSchema('lockspace key target', { 'target@path': 'image' }),
+  hostdev: deviceSectionSchema('source vendor product', { 'hostdev@mode': /^subsystem$/ }),
+  interface: deviceSectionSchema(
     `mac source link mtu rom vlan tag virtualport parameters bandwidth inbound outbound filterref parameter port
      tune sndbuf coalesce rx frames host guest script downscript ip backend portForward range local reconnect teaming`,
     {
       'interface@type': oneOf(
         'network bridge direct ethernet user null vhostuser client server mcast udp',
       ),
-      'script@path': { trusted: /^$/ },
-      'downscript@path': { trusted: /^$/ },
+      'script@path': { trustedPattern: /^$/ },
+      'downscript@path': { trustedPattern: /^$/ },
       'backend@logFile': 'output',
       'portForward@dev': 'network',
       'source@path': 'output',
@@ -144,9 +150,9 @@ export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
       'rom@file': 'firmware',
     },
   ),
-  ...sameSectionFor(
+  ...sameSchemaForSections(
     CHARACTER_DEVICES,
-    deviceSection('source seclabel log protocol reconnect clipboard mouse', {
+    deviceSectionSchema('source seclabel log protocol reconnect clipboard mouse', {
       ...NO_RELABEL_RULE,
       ...Object.fromEntries(
         splitWords(CHARACTER_DEVICES).map((name) => [
@@ -160,7 +166,7 @@ export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
       'log@file': 'output',
     }),
   ),
-  graphics: section(
+  graphics: sectionSchema(
     'listen channel image jpeg zlib playback streaming clipboard mouse filetransfer gl audio',
     {
       'graphics@type': oneOf('vnc spice'),
@@ -170,30 +176,30 @@ export const DEVICE_SECTIONS: Readonly<Record<string, SectionSchema>> = {
       'listen@socket': 'output',
     },
   ),
-  tpm: deviceSection(
+  tpm: deviceSectionSchema(
     'backend encryption active_pcr_banks sha1 sha256 sha384 sha512 profile source',
     {
       'backend@type': /^emulator$/,
       'source@path': 'image',
     },
   ),
-  rng: deviceSection('rate backend', {
+  rng: deviceSectionSchema('rate backend', {
     'backend@model': oneOf('random builtin'),
     backend: /^\/dev\/(?:u?random|hwrng)$/,
   }),
-  memory: deviceSection('size node block requested current source nodemask pagesize', {
+  memory: deviceSectionSchema('size node block requested current source nodemask pagesize', {
     'memory@model': oneOf('dimm virtio-mem'),
   }),
-  audio: section('input output settings', { 'audio@type': oneOf('none spice') }),
-  input: deviceSection('', { 'input@type': oneOf('mouse tablet keyboard') }),
-  video: deviceSection('acceleration resolution', {
+  audio: sectionSchema('input output settings', { 'audio@type': oneOf('none spice') }),
+  input: deviceSectionSchema('', { 'input@type': oneOf('mouse tablet keyboard') }),
+  video: deviceSectionSchema('acceleration resolution', {
     'driver@name': /^qemu$/,
     'acceleration@rendernode': NO_MATCH,
   }),
-  redirfilter: section('usbdev'),
-  ...sameSectionFor(
+  redirfilter: sectionSchema('usbdev'),
+  ...sameSchemaForSections(
     'controller memballoon sound watchdog panic hub iommu vsock',
-    deviceSection('master node pcihole64 stats codec audio cid iothreads iothread queue'),
+    deviceSectionSchema('master node pcihole64 stats codec audio cid iothreads iothread queue'),
   ),
 };
 

@@ -13,7 +13,7 @@ import {
   obstacleToAddingSharedRam,
   totalMemoryBytes,
   usesBackingDirectory,
-  withDefinitionsBacking,
+  withBackingFromDefinition,
   withSharedRam,
 } from './backing.ts';
 import type { RamParameters } from './parameters.ts';
@@ -73,7 +73,7 @@ function chooseRamBacking(facts: ArrivalRamFacts): ArrivalRamChoice {
   const reason = mayDropSharedRam ? reasonNotToUseSharedRam(facts) : null;
   if (reason === null) return { liveDomain, sharedRamChange: 'keeps', reason };
   return {
-    liveDomain: withDefinitionsBacking(liveDomain, definition),
+    liveDomain: withBackingFromDefinition(liveDomain, definition),
     sharedRamChange: 'loses',
     reason,
   };

@@ -91,7 +91,7 @@ export function withSharedRam(domain: XmlElement, directory: BackingDirectory): 
 }
 
 /** Gives the domain the kind of RAM that its definition asks for, as before it gained shared RAM. */
-export function withDefinitionsBacking(domain: XmlElement, definition: XmlElement): XmlElement {
+export function withBackingFromDefinition(domain: XmlElement, definition: XmlElement): XmlElement {
   const restoreElement = (root: XmlElement, path: string): XmlElement =>
     updateElements(root, path, () => find(definition, path) ?? null);
   return ['memoryBacking/source', 'memoryBacking/access'].reduce(restoreElement, domain);

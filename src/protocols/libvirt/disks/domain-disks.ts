@@ -74,8 +74,12 @@ export function cephNameOf(disk: XmlElement): string | null {
     .map(({ attributes: { name = '', port = '' } }) => monitorAddress(name, port))
     .join();
   const user = (find(disk, 'source/auth') ?? find(disk, 'auth'))?.attributes['username'] ?? '';
-  const conf = attributeAt(disk, 'source/config', 'file') ?? '';
-  return formatRbdName(attributeAt(disk, 'source', 'name') ?? '', { user, conf, monitors });
+  const cephConfigPath = attributeAt(disk, 'source/config', 'file') ?? '';
+  return formatRbdName(attributeAt(disk, 'source', 'name') ?? '', {
+    user,
+    conf: cephConfigPath,
+    monitors,
+  });
 }
 
 function backingFilesOf(layer: XmlElement): readonly string[] {

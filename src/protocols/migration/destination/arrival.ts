@@ -11,7 +11,7 @@ import { admissionRefusedError } from '../errors.ts';
 import { parametersForAttempt } from '../page-space.ts';
 import {
   crcFallbackMessage,
-  isReattachable,
+  keepsPagesOnAgentRestart,
   type MigrationParameters,
   survivesAgentRestart,
 } from '../types.ts';
@@ -27,14 +27,14 @@ import type { PreparedGuest } from './types.ts';
 export function prepareIncomingVm(state: DestinationState, parameters: MigrationParameters): void {
   if (parameters.digestKey === undefined)
     state.logDecision('unkeyed', crcFallbackMessage(state.options.from));
-  state.enter('preparing', 'reserving memory for the VM');
+  state.enterPhase('preparing', 'reserving memory for the VM');
   openIncomingAfterEmbedder(state, {
     type: 'prepareIncoming',
     terms: parametersForAttempt(parameters, state.startOverCount),
   });
 }
 
-export function onEmbedderAnswer(state: DestinationState, outcome: Outcome<void>): void {
+export function onEmbedderPrepareDone(state: DestinationState, outcome: Outcome<void>): void {
   const effect = state.effectAwaitingEmbedder;
   assert(effect !== null, 'the program was asked');
   state.effectAwaitingEmbedder = null;
@@ -64,14 +64,14 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   const { endpoint, keepsPages = false } = outcome.value;
   state.keepsPagesOnInterruption =
     parameters !== null &&
-    (keepsPages ? survivesAgentRestart(parameters) : isReattachable(parameters));
-  state.hasSentStarted = false;
+    (keepsPages ? survivesAgentRestart(parameters) : keepsPagesOnAgentRestart(parameters));
+  state.hasSentProcessStarted = false;
   if (endpoint['isStarting'] === true) state.guestReference = null;
   else recordIncomingMigration(state, outcome.value.reference);
   if (state.isDiscardRequested) return discardNow(state);
   state.isReattaching = false;
   state.needsReattach = false;
-  state.enter('receiving', 'receiving memory');
+  state.enterPhase('receiving', 'receiving memory');
   // The link broke while we were preparing, so do not reply now. The source will repeat its request
   // after it reconnects, and must get only one reply.
   if (state.isLinkInterrupted) return;
@@ -97,14 +97,14 @@ export function onStartProgress(state: DestinationState, slowProcess?: SlowProce
   if (state.isDiscardRequested) {
     if (slowProcess && state.pendingOperation === 'prepareIncoming')
       state.emit({ type: 'abandonStart', slowProcess });
-  } else if (state.isUndecided) state.send({ type: 'starting' });
+  } else if (state.canAbortUnilaterally) state.send({ type: 'starting' });
 }
 
 /** The process that was still starting at `prepared` now waits for the VM's state. */
 export function onProcessStarted(state: DestinationState, reference: GuestReference): void {
   if (state.phase !== 'receiving') return;
   recordIncomingMigration(state, reference);
-  state.hasSentStarted = true;
+  state.hasSentProcessStarted = true;
   state.send({ type: 'started' });
 }
 
@@ -114,11 +114,11 @@ export function onProcessReplaced(
   reference: GuestReference,
   reason: string,
 ): void {
-  if (!state.isUndecided || state.isPostcopy) return;
+  if (!state.canAbortUnilaterally || state.isPostcopy) return;
   recordIncomingMigration(state, reference);
   state.logDecision('incoming replaced', reason);
   if (!state.isDiscardRequested)
-    state.enter(state.phase, `the destination process was restarted: ${reason}`);
+    state.enterPhase(state.phase, `the destination process was restarted: ${reason}`);
 }
 
 /** In any other phase the migration is failing or starting over, which the source hears anyway. */
@@ -147,7 +147,7 @@ function withHostNamesInError<T>(
 /** Handles `copied`: the source has sent all pages and the device state. */
 export function beginLoadingVm(state: DestinationState): void {
   if (state.phase !== 'receiving') return;
-  state.enter('loading', 'all memory received, loading the VM');
+  state.enterPhase('loading', 'all memory received, loading the VM');
   state.pendingOperation = 'load';
   state.emit({ type: 'load' });
 }
@@ -163,5 +163,5 @@ export function onLoadDone(state: DestinationState, outcome: Outcome<void>): voi
   if (!outcome.ok) return failBeforeCommit(state, outcome.error);
   state.send({ type: 'loaded' });
   if (state.isSourceFrozen) return storeArrivalRecord(state);
-  state.enter('loaded', 'ready to run, waiting for the source to freeze the VM');
+  state.enterPhase('loaded', 'ready to run, waiting for the source to freeze the VM');
 }

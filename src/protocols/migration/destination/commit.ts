@@ -66,7 +66,7 @@ export function onSourceFrozen(
     const error = protocolViolation(what);
     // Always report the error to the source. It has frozen the VM and may resume it only after an
     // abort is in the replicated log; this report makes it propose that abort.
-    if (!state.isUndecided) return state.send({ type: 'migrationFailed', error });
+    if (!state.canAbortUnilaterally) return state.send({ type: 'migrationFailed', error });
     return failBeforeCommit(state, error);
   }
   state.isPostcopy = postcopy;
@@ -80,7 +80,7 @@ export function onSourceFrozen(
  * once the source VM is frozen and this host's copy is ready to run.
  */
 export function storeArrivalRecord(state: DestinationState): void {
-  state.enter('arriving', 'the source VM is frozen, recording the switchover on disk');
+  state.enterPhase('arriving', 'the source VM is frozen, recording the switchover on disk');
   const { migrationId, from } = state.options;
   const { epoch, guestName, isPostcopy: postcopy, staysPaused, guestReference } = state;
   if (guestReference === null)
@@ -113,12 +113,12 @@ export function onArrivalRecordStored(state: DestinationState, outcome: Outcome<
 }
 
 function proposeCommit(state: DestinationState): void {
-  state.enter('committing', 'transfer complete, committing the change of owner');
+  state.enterPhase('committing', 'transfer complete, committing the change of owner');
   propose(state, { type: 'commit', ...migrationIdentityOf(state) });
 }
 
 function proposeAbort(state: DestinationState, reason: string): void {
-  state.enter('committing', `recording the abort in the cluster log: ${reason}`);
+  state.enterPhase('committing', `recording the abort in the cluster log: ${reason}`);
   propose(state, { type: 'abort', ...migrationIdentityOf(state), reason });
 }
 
@@ -161,7 +161,7 @@ function resumeCommittedVm(state: DestinationState, vm: VmOwnership | null): voi
   state.logDecision('commit', 'this host owns the VM');
   state.emit({ type: 'cancelTimer', id: 'propose' });
   const nextStepText = state.staysPaused ? 'stays paused, as it was on the source' : 'runs here';
-  state.enter('resuming', `committed: the VM ${nextStepText}`);
+  state.enterPhase('resuming', `committed: the VM ${nextStepText}`);
   if (state.isPostcopy) return resumeInPostcopy(state);
   if (!state.isVmProcessGone)
     return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
@@ -179,7 +179,7 @@ export function onResumeDone(state: DestinationState, outcome: Outcome<GuestRefe
   if (!outcome.ok && hasNeverRun(state, outcome.error))
     return discardAfterFailedResume(state, outcome.error);
   if (!outcome.ok && scheduleTakeoverRetry(state)) return;
-  state.enter('committed', 'the VM runs here');
+  state.enterPhase('committed', 'the VM runs here');
   if (!outcome.ok) {
     // The VM failed to resume after this host became its owner. The source still has the VM's
     // paused process, so an operator can return the VM there with `dwcp vm claim`.

@@ -3,14 +3,14 @@
  * received VM.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { isReattachable, type MigrationParameters } from '../types.ts';
+import { keepsPagesOnAgentRestart, type MigrationParameters } from '../types.ts';
 import { onTransferLost } from './loss.ts';
 import { deleteArrivalRecord, finishMigration } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
 /** Aborts a migration that has not begun to commit, and tells the source why. */
 export function failBeforeCommit(state: DestinationState, error: DwcpError): void {
-  if (!state.isUndecided) return;
+  if (!state.canAbortUnilaterally) return;
   state.failure = error;
   state.send({ type: 'migrationFailed', error });
   beginDiscard(state, error.message);
@@ -21,7 +21,7 @@ export function failBeforeCommit(state: DestinationState, error: DwcpError): voi
  * is frozen, the failure is only logged, because resuming the VM will then fail and report it.
  */
 export function onIncomingFailed(state: DestinationState, error: DwcpError): void {
-  if (!state.isUndecided) return state.logDecision('incoming failed', error.message);
+  if (!state.canAbortUnilaterally) return state.logDecision('incoming failed', error.message);
   // Ignore the failure: it comes from the process of an interrupted attempt, which is being
   // replaced.
   if (
@@ -32,13 +32,13 @@ export function onIncomingFailed(state: DestinationState, error: DwcpError): voi
   // A transfer that failed because its link broke is not fatal: the source may reattach or restart
   // it. QEMU may report the lost stream first, under another error code.
   const isUnreachableError = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  const canReattach = state.terms !== null && isReattachable(state.terms);
+  const canReattach = state.terms !== null && keepsPagesOnAgentRestart(state.terms);
   if (state.isLinkInterrupted && (isUnreachableError || !canReattach)) return onTransferLost(state);
   failBeforeCommit(state, error);
 }
 
 export function onSourceAborted(state: DestinationState, code: string, reason: string): void {
-  if (!state.isUndecided) return;
+  if (!state.canAbortUnilaterally) return;
   state.failure = new DwcpError('ERR_DWCP_CANCELLED', `the source aborted (${code}): ${reason}`, {
     hint: 'The log of the source host says why. Fix that cause, then migrate again.',
   });
@@ -50,11 +50,12 @@ export function onSourceAborted(state: DestinationState, code: string, reason: s
  * destination proposes the commit.
  */
 export function beginDiscard(state: DestinationState, reason: string): void {
-  if (state.terms?.isHeld && state.isUndecided) proposeAbortOfHeldMigration(state, state.terms);
+  if (state.terms?.isHeld && state.canAbortUnilaterally)
+    proposeAbortOfHeldMigration(state, state.terms);
   state.isDiscardRequested = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   state.logDecision('discarding', reason);
-  state.enter('discarding', reason);
+  state.enterPhase('discarding', reason);
   if (state.effectAwaitingEmbedder !== null) state.emit({ type: 'abandonProgram' });
   if (state.isVmProcessGone) return onDiscardDone(state, { ok: true, value: undefined });
   // Do not wait for the VM to finish loading: it may be waiting for bytes that the source, having
@@ -83,7 +84,7 @@ function proposeAbortOfHeldMigration(
  */
 export function discardNow(state: DestinationState): void {
   state.isDiscarding = true;
-  state.enter('discarding', state.progressText);
+  state.enterPhase('discarding', state.progressText);
   state.emit({ type: 'discard' });
 }
 

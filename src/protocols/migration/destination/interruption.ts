@@ -6,7 +6,7 @@
 
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { isReattachable } from '../types.ts';
+import { keepsPagesOnAgentRestart } from '../types.ts';
 import { beginDiscard, failBeforeCommit } from './discard.ts';
 import { canReuseReceivedMemory, onTransferLost } from './loss.ts';
 import type { DestinationState } from './state.ts';
@@ -23,7 +23,7 @@ const EXTRA_RECONNECT_GRACE_US = 10_000_000;
 const RECONNECT_MESSAGE_TIMEOUT_US = 60_000_000;
 
 export function onLinkDown(state: DestinationState, error: DwcpError, isRefusal: boolean): void {
-  if (!state.isUndecided) return;
+  if (!state.canAbortUnilaterally) return;
   state.failure = error;
   // No page has arrived yet, so nothing is worth keeping.
   const hasNoPagesYet = state.phase === 'preparing' && !state.isReattaching;
@@ -35,23 +35,23 @@ export function onLinkDown(state: DestinationState, error: DwcpError, isRefusal:
 
 export function awaitSourceReconnect(state: DestinationState): void {
   state.isLinkInterrupted = true;
-  setGraceTimer(state, state.resumeGraceMs * 1000 + EXTRA_RECONNECT_GRACE_US);
+  setReconnectGraceTimer(state, state.resumeGraceMs * 1000 + EXTRA_RECONNECT_GRACE_US);
 }
 
 export function onLinkRestored(state: DestinationState, peerRestarted: boolean): void {
-  if (!state.isLinkInterrupted || !state.isUndecided) return;
+  if (!state.isLinkInterrupted || !state.canAbortUnilaterally) return;
   if (peerRestarted) onTransferLost(state);
   // The link is back, but the source may have aborted the migration meanwhile. Keep a timeout
   // running until it sends a message.
-  setGraceTimer(state, RECONNECT_MESSAGE_TIMEOUT_US);
+  setReconnectGraceTimer(state, RECONNECT_MESSAGE_TIMEOUT_US);
 }
 
-function setGraceTimer(state: DestinationState, afterUs: number): void {
+function setReconnectGraceTimer(state: DestinationState, afterUs: number): void {
   state.emit({ type: 'setTimer', id: 'grace', atUs: state.nowUs + afterUs });
 }
 
-export function onGraceExpired(state: DestinationState): void {
-  if (state.isLinkInterrupted && state.isUndecided)
+export function onReconnectGraceExpired(state: DestinationState): void {
+  if (state.isLinkInterrupted && state.canAbortUnilaterally)
     beginDiscard(state, `the source ${state.options.from} did not reconnect in time`);
 }
 
@@ -62,7 +62,7 @@ export function onGraceExpired(state: DestinationState): void {
 export function onReattachRequest(state: DestinationState): void {
   // Fail if the source wants to continue a transfer whose received data this host has lost.
   const needsReplacementProcess =
-    canReuseReceivedMemory(state) && state.terms !== null && !isReattachable(state.terms);
+    canReuseReceivedMemory(state) && state.terms !== null && !keepsPagesOnAgentRestart(state.terms);
   if ((state.phase === 'preparing' || needsReplacementProcess) && state.needsReattach) {
     const what = `the data received for "${state.guestName}" was lost while the link was down`;
     return failBeforeCommit(
@@ -75,9 +75,10 @@ export function onReattachRequest(state: DestinationState): void {
     state.failure = null;
     state.emit({ type: 'cancelTimer', id: 'grace' });
   }
-  if (state.phase === 'receiving' && state.hasSentStarted) return state.send({ type: 'started' });
+  if (state.phase === 'receiving' && state.hasSentProcessStarted)
+    return state.send({ type: 'started' });
   if (state.phase === 'loaded') return state.send({ type: 'loaded' });
-  if (state.isUndecided || state.phase !== 'discarding') return;
+  if (state.canAbortUnilaterally || state.phase !== 'discarding') return;
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
   state.send({ type: 'migrationFailed', error });
 }
@@ -92,7 +93,8 @@ export function onOwnershipApplied(state: DestinationState, vm: VmOwnership | nu
   if (isPrepared) state.hasSeenPrepareEntry = true;
   // The `prepare` entry of a held migration may be compacted away before a restarted host sees it.
   const hasNewerEpoch = state.terms?.isHeld === true && vm !== null && vm.epoch >= state.epoch;
-  if (isPrepared || !(state.hasSeenPrepareEntry || hasNewerEpoch) || !state.isUndecided) return;
+  if (isPrepared || !(state.hasSeenPrepareEntry || hasNewerEpoch) || !state.canAbortUnilaterally)
+    return;
   // `failBeforeCommit` also notifies the source, whose copy of the replicated log may lag behind ours.
   failBeforeCommit(
     state,

@@ -3,13 +3,14 @@
  * kept, so that the source can reconnect and continue. A QEMU that was loading a migration stream
  * is destroyed at once, unless a replacement can reuse its memory.
  */
-import { isReattachable } from '../types.ts';
+import { keepsPagesOnAgentRestart } from '../types.ts';
 import type { DestinationState } from './state.ts';
 
 export function onTransferLost(state: DestinationState): void {
   state.needsReattach = true;
   const canKeepReceivedPages =
-    (state.terms !== null && isReattachable(state.terms)) || canReuseReceivedMemory(state);
+    (state.terms !== null && keepsPagesOnAgentRestart(state.terms)) ||
+    canReuseReceivedMemory(state);
   if (!canKeepReceivedPages) discardForRestart(state);
 }
 
@@ -32,7 +33,10 @@ export function discardForRestart(state: DestinationState): void {
   state.keepsPagesOnInterruption = false;
   state.isReattaching = true;
   state.forgetComparison();
-  state.enter('preparing', 'the stream was lost, waiting for the source to restart the transfer');
+  state.enterPhase(
+    'preparing',
+    'the stream was lost, waiting for the source to restart the transfer',
+  );
   state.pendingOperation = 'clearing';
   state.emit({ type: 'discard' });
 }

@@ -12,7 +12,7 @@ import { memoryPageCountOf, parametersForAttempt } from '../page-space.ts';
 import {
   HASH_REQUESTS_IN_FLIGHT_MAX,
   type IncomingRecord,
-  isReattachable,
+  keepsPagesOnAgentRestart,
   type MigrationMessage,
   type MigrationParameters,
   PAGES_PER_HASH_REQUEST,
@@ -29,7 +29,7 @@ export function restorePartialVm(state: DestinationState, { reference }: Incomin
   state.hasIncomingRecord = true;
   state.keepsPagesOnInterruption = true;
   state.needsReattach = true;
-  state.enter('receiving', 'this agent restarted, waiting for the source');
+  state.enterPhase('receiving', 'this agent restarted, waiting for the source');
   awaitSourceReconnect(state);
 }
 
@@ -62,7 +62,7 @@ export function reattachAfterRestart(state: DestinationState): void {
   const isReceivingOrLoaded =
     state.phase === 'receiving' || state.phase === 'loaded' || isAlreadyReattaching;
   if (state.phase === 'discarding') return onReattachRequest(state);
-  if (!isReceivingOrLoaded || parameters === null || !isReattachable(parameters)) {
+  if (!isReceivingOrLoaded || parameters === null || !keepsPagesOnAgentRestart(parameters)) {
     const what = `the transfer of "${state.guestName}" cannot continue after the agent restart: the destination cannot resume this migration from where it stopped (its phase: ${state.phase})`;
     return failBeforeCommit(
       state,
@@ -79,7 +79,7 @@ export function reattachAfterRestart(state: DestinationState): void {
 export function resumeIncoming(state: DestinationState, parameters: MigrationParameters): void {
   state.pendingHashRequests = 0;
   state.forgetComparison();
-  state.enter('preparing', 'checking which pages were already received');
+  state.enterPhase('preparing', 'checking which pages were already received');
   state.isReattaching = true;
   openIncomingAfterEmbedder(state, {
     type: 'resumeIncoming',

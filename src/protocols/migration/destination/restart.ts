@@ -3,7 +3,7 @@
  * destination QEMU either reuses the previous QEMU's memory or receives all memory again.
  */
 import type { Outcome } from '../../../util/errors.ts';
-import { isReattachable } from '../types.ts';
+import { keepsPagesOnAgentRestart } from '../types.ts';
 import { prepareIncomingVm } from './arrival.ts';
 import { failBeforeCommit, onDiscardDone } from './discard.ts';
 import { onReattachRequest } from './interruption.ts';
@@ -15,7 +15,8 @@ import type { DestinationState } from './state.ts';
 export function onRepeatedPrepareRequest(state: DestinationState): void {
   if (state.phase === 'discarding') return onReattachRequest(state);
   const { terms: parameters } = state;
-  if (!state.isUndecided || parameters === null || isReattachable(parameters)) return;
+  if (!state.canAbortUnilaterally || parameters === null || keepsPagesOnAgentRestart(parameters))
+    return;
   state.isLinkInterrupted = false;
   state.failure = null;
   state.emit({ type: 'cancelTimer', id: 'grace' });

@@ -80,7 +80,7 @@ export class DestinationState {
    */
   needsReattach = false;
   /** The source was sent `started`, which a broken link may have lost. */
-  hasSentStarted = false;
+  hasSentProcessStarted = false;
   isReattaching = false;
   /**
    * The source asked to start the transfer over. That waits until the previous attempt's VM process
@@ -155,7 +155,7 @@ export class DestinationState {
    * The destination has not begun to commit and may still abort on its own. A source that has
    * frozen the VM meanwhile learns the outcome from the log.
    */
-  get isUndecided(): boolean {
+  get canAbortUnilaterally(): boolean {
     return PHASES_BEFORE_FREEZE.has(this.phase);
   }
 
@@ -195,7 +195,7 @@ export class DestinationState {
     this.emit({ type: 'decided', what, reason });
   }
 
-  enter(phase: DestinationPhase, reason: string): void {
+  enterPhase(phase: DestinationPhase, reason: string): void {
     this.phase = phase;
     this.progressText = reason;
   }

@@ -62,7 +62,7 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
     state.pendingOperation === 'unfence' ||
     state.pendingOperation === 'persistFence';
   state.logDecision('giving up', error.message);
-  state.enter('aborting', error.message);
+  state.enterPhase('aborting', error.message);
   if (!hasOperationInFlight) abortAndResumeVm(state);
 }
 
@@ -81,7 +81,7 @@ function withVmLocationHint(error: DwcpError, guestName: string): DwcpError {
  * that could still pause the VM is running.
  */
 export function abortAndResumeVm(state: SourceState): void {
-  state.enter('aborting', state.progressText);
+  state.enterPhase('aborting', state.progressText);
   if (!state.isOutgoingOpen) return deleteMigrationRecords(state);
   state.pendingOperation = 'abortGuest';
   state.emit({ type: 'abortGuest' });

@@ -32,7 +32,7 @@ export function needsOperatorChoice({
  * Whether the destination's error proves that the VM never ran there: its process refused to
  * resume, or died first. Not in post-copy, where the VM runs before all of its memory has arrived.
  */
-export function provesNeverRan(state: SourceState, { code }: DwcpError): boolean {
+export function provesNeverRanAtDestination(state: SourceState, { code }: DwcpError): boolean {
   const isProcessError = code === 'ERR_DWCP_QMP' || code === 'ERR_DWCP_GUEST_FAILED';
   return isProcessError && state.isPastNoReturn && !state.isPostcopy;
 }
@@ -43,7 +43,7 @@ export function awaitOperatorChoice(state: SourceState): void {
   state.isCommitted = false;
   state.failure = error;
   state.cancelTimer('outcome');
-  state.enter('outcomeUnknown', `${error.message}. ${error.hint}`);
+  state.enterPhase('outcomeUnknown', `${error.message}. ${error.hint}`);
 }
 
 export function undecidedCopyError(vm: string): DwcpError {

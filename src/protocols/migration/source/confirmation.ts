@@ -15,8 +15,8 @@ export const QUERY_RETRY_US = 1_000_000;
  */
 export function awaitRunConfirmation(state: SourceState): void {
   const { to } = state.options;
-  state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
-  state.confirmDeadlineUs = state.nowUs + OUTCOME_TIMEOUT_US;
+  state.enterPhase('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
+  state.runConfirmationDeadlineUs = state.nowUs + OUTCOME_TIMEOUT_US;
   state.setTimer('outcome', QUERY_RETRY_US);
   if (!state.linkIsUp) return enterUnconfirmed(state, `${to} is not connected`);
   if (state.options.isRestoredFrozen) askWhetherVmResumed(state);
@@ -30,7 +30,7 @@ export function enterUnconfirmed(state: SourceState, why: string): void {
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   // Put the hint into the progress text, because clients that watch a migration are shown no error
   // until it has failed.
-  state.enter('unconfirmed', `${message}. ${hint}`);
+  state.enterPhase('unconfirmed', `${message}. ${hint}`);
 }
 
 /**

@@ -1,10 +1,10 @@
 /** The source digests its pages in large pieces, and sends each piece in blocks of bounded size. */
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
 import {
-  compactRun,
+  compactDigestRun,
   expandDigests,
   isRepeatedDigestRun,
-  perPageRun,
+  perPageDigestRun,
   takePages,
   takeRun,
   totalPageCount,
@@ -21,30 +21,30 @@ const RUN_OVERHEAD_IN_DIGESTS = 2;
  * pieces of memory begin small and double, so that the destination soon has something to compare.
  * A disk is asked for all of its remaining pages, and answers for a small amount of data.
  */
-export function piecePageCountAt(
-  { regions, sendsDiskRuns }: SourceState,
+export function digestPiecePageCountAt(
+  { regions, sendsDiskDigestRuns }: SourceState,
   firstPage: number,
 ): number {
   const regionIndex = regionIndexAt(regions, firstPage);
   const remainingPages = (regions[regionIndex]?.endPage ?? 0) - firstPage;
   if (regionIndex > 0)
-    return sendsDiskRuns ? remainingPages : Math.min(DIGEST_BLOCK_PAGES, remainingPages);
+    return sendsDiskDigestRuns ? remainingPages : Math.min(DIGEST_BLOCK_PAGES, remainingPages);
   return Math.min(Math.max(DIGEST_BLOCK_PAGES, firstPage), DIGEST_PIECE_PAGES, remainingPages);
 }
 
 export function sendDigestBlocks(state: SourceState): void {
-  const { unsentDigestPieces, unansweredBlockEnds, regions } = state;
+  const { unsentDigestPieces, unansweredBlockEndPages, regions } = state;
   while (
     unsentDigestPieces[0] !== undefined &&
-    unansweredBlockEnds.length < DIGEST_BLOCKS_IN_FLIGHT_MAX
+    unansweredBlockEndPages.length < DIGEST_BLOCKS_IN_FLIGHT_MAX
   ) {
     const [piece, firstPage] = [unsentDigestPieces[0], state.nextPageToSendDigest];
     const isDisk = regionIndexAt(regions, firstPage) > 0;
-    const peerAcceptsRuns = isDisk ? state.sendsDiskRuns : state.sendsDigestRuns;
+    const peerAcceptsRuns = isDisk ? state.sendsDiskDigestRuns : state.sendsMemoryDigestRuns;
     const digests = peerAcceptsRuns ? takeBlockOfRuns(piece) : takeLegacyBlock(piece, isDisk);
     if (piece.length === 0) unsentDigestPieces.shift();
     state.nextPageToSendDigest += totalPageCount(digests);
-    unansweredBlockEnds.push(state.nextPageToSendDigest);
+    unansweredBlockEndPages.push(state.nextPageToSendDigest);
     const last = state.nextPageToSendDigest >= state.pageCount;
     state.send({ type: 'digestBlock', firstPage, digests, last });
   }
@@ -61,8 +61,8 @@ function takeBlockOfRuns(piece: DigestRun[]): Digests {
 }
 
 /** For an older destination. Every release that can migrate disks takes a repeat for them. */
-function takeLegacyBlock(piece: DigestRun[], mayRepeat: boolean): Digests {
+function takeLegacyBlock(piece: DigestRun[], mayUseRepeatedDigest: boolean): Digests {
   const block = takePages(piece, DIGEST_BLOCK_PAGES);
-  if (!mayRepeat) return [perPageRun(expandDigests(block))];
-  return block.length === 1 ? block : [compactRun(expandDigests(block))];
+  if (!mayUseRepeatedDigest) return [perPageDigestRun(expandDigests(block))];
+  return block.length === 1 ? block : [compactDigestRun(expandDigests(block))];
 }

@@ -23,17 +23,17 @@ export function awaitPeerProcessStart(state: SourceState, round: RoundRateSample
 export function onPeerStartProgress(state: SourceState): void {
   const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
   if (!awaitsPrepareReply && !state.isPeerProcessStarting) return;
-  state.peerSlowSinceUs ??= state.nowUs;
-  if (state.nowUs - state.peerSlowSinceUs > SLOW_PROCESS_WAIT_MS_MAX * 1000) return;
+  state.peerStartSlowSinceUs ??= state.nowUs;
+  if (state.nowUs - state.peerStartSlowSinceUs > SLOW_PROCESS_WAIT_MS_MAX * 1000) return;
   if (state.phase === 'preparing') state.progressText = WAITING_FOR_START_TEXT;
   state.setTimer('prepare', prepareTimeoutUs(state.options.terms));
 }
 
 export function prepareTimeoutError({
   options: { to, terms: parameters },
-  peerSlowSinceUs,
+  peerStartSlowSinceUs,
 }: SourceState): DwcpError {
-  if (peerSlowSinceUs === null)
+  if (peerStartSlowSinceUs === null)
     return timeoutError(`${to} did not answer the preflight check in time`);
   return timeoutError(
     `the process of "${parameters.guestName}" did not finish starting on ${to} in time`,
@@ -43,7 +43,7 @@ export function prepareTimeoutError({
 export function onPeerProcessStarted(state: SourceState): void {
   if (!state.isPeerProcessStarting) return;
   state.isPeerProcessStarting = false;
-  state.peerSlowSinceUs = null;
+  state.peerStartSlowSinceUs = null;
   if (state.phase !== 'precopy') return;
   state.cancelTimer('prepare');
   if (state.pendingOperation === null) startNextRound(state);

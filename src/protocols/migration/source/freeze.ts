@@ -14,7 +14,7 @@ const STORAGE_FLUSH_TIMEOUT_US = 30_000_000;
 export function freezeForSwitchover(state: SourceState): void {
   state.cancelTimer('verify');
   if (!state.storageHandover.flushes) return freezeVmProcess(state);
-  state.enter('fencing', 'flushing cached writes to shared storage');
+  state.enterPhase('fencing', 'flushing cached writes to shared storage');
   state.pendingOperation = 'flushStorage';
   state.setTimer('flush', STORAGE_FLUSH_TIMEOUT_US);
   state.emit({ type: 'flushStorage' });
@@ -27,7 +27,7 @@ export function onStorageFlushed(state: SourceState, outcome: Outcome<void>): vo
 }
 
 function freezeVmProcess(state: SourceState): void {
-  state.enter('fencing', 'freezing the VM for switchover');
+  state.enterPhase('fencing', 'freezing the VM for switchover');
   state.pendingOperation = 'fence';
   state.emit({ type: 'fence' });
 }
@@ -49,7 +49,7 @@ export function buildFreezeRecord({ options, isPostcopy: postcopy }: SourceState
 
 function storeFreezeRecord(state: SourceState): void {
   const { migrationId } = state.options.terms;
-  state.enter('fencePersisting', 'recording the switchover on disk');
+  state.enterPhase('fencePersisting', 'recording the switchover on disk');
   state.pendingOperation = 'persistFence';
   state.emit({
     type: 'persist',
@@ -80,7 +80,7 @@ export function onFreezeRecordStored(state: SourceState, outcome: Outcome<void>)
  * return: from now on the source may resume the VM only if the replicated log says so.
  */
 export function announceVmFrozen(state: SourceState): void {
-  state.enter('fenced', 'waiting for the destination to commit the change of owner');
+  state.enterPhase('fenced', 'waiting for the destination to commit the change of owner');
   const { epoch } = state.options.terms;
   const { staysPaused, isPostcopy: postcopy } = state;
   const message = {

@@ -23,7 +23,7 @@ const RECHECK_TIMEOUT_US = 15_000_000;
 const SWITCHOVER_OVERHEAD_MS = 20;
 const CUTOVER_RETRY_US = 10_000_000;
 /** The longest pause after a series that did not converge. */
-const STALLED_PAUSE_US_MAX = 30_000_000;
+const STALLED_SERIES_BACKOFF_US_MAX = 30_000_000;
 
 /** The phases after the log has accepted the migration, and before the VM is paused. */
 const COPYING_PHASES: ReadonlySet<SourcePhase> = new Set([
@@ -38,7 +38,7 @@ export function onHeldRoundDone(
   hold: HoldState,
   round: RoundMeasurements,
 ): void {
-  const { action, reason, predictedDowntimeMs, scanMs } = state.ladder.predict(round);
+  const { action, reason, predictedDowntimeMs, scanMs } = state.ladder.evaluateHeldRound(round);
   const limitMs = state.ladder.maxDowntimeMs;
   // More rounds would not shorten the scan.
   const fitsDowntimeLimit = predictedDowntimeMs - scanMs <= limitMs;
@@ -53,12 +53,12 @@ export function onHeldRoundDone(
   hold.downtimeMs = predictedDowntimeMs + SWITCHOVER_OVERHEAD_MS;
   const intervalUs = (state.options.asked?.holdIntervalMs ?? HOLD_INTERVAL_MS) * 1000;
   // A VM that outruns the link would occupy it all the time, so leave it free for as long again.
-  const seriesUs = fitsDowntimeLimit
+  const stallBackoffUs = fitsDowntimeLimit
     ? 0
-    : Math.min(state.nowUs - hold.roundSeriesBeganUs, STALLED_PAUSE_US_MAX);
-  const pauseUs = Math.max(intervalUs, seriesUs);
-  beginRoundSeries(state, hold, state.nowUs + pauseUs);
-  state.setTimer('pace', pauseUs);
+    : Math.min(state.nowUs - hold.roundSeriesBeganUs, STALLED_SERIES_BACKOFF_US_MAX);
+  const nextSeriesDelayUs = Math.max(intervalUs, stallBackoffUs);
+  beginRoundSeries(state, hold, state.nowUs + nextSeriesDelayUs);
+  state.setTimer('pace', nextSeriesDelayUs);
 }
 
 function beginRoundSeries(state: SourceState, hold: HoldState, atUs: number): void {

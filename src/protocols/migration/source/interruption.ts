@@ -8,7 +8,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { StartOverError } from '../errors.ts';
-import { isReattachable, survivesAgentRestart } from '../types.ts';
+import { keepsPagesOnAgentRestart, survivesAgentRestart } from '../types.ts';
 import { abortUnlessIrreversible } from './abort.ts';
 import { announceVmFrozen } from './freeze.ts';
 import { tryReturnToHold } from './hold.ts';
@@ -63,18 +63,18 @@ export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusa
     'interrupted',
     `${error.message}; waiting for ${formatSeconds(reconnectGraceMs(state))} s`,
   );
-  setGraceTimer(state);
+  setReconnectGraceTimer(state);
 }
 
 /**
  * Sets how long to wait for a broken link to recover. Called again when the VM is paused, because
  * waiting then counts as downtime and gets a shorter limit.
  */
-export function setGraceTimer(state: SourceState): void {
+export function setReconnectGraceTimer(state: SourceState): void {
   if (state.linkOutage !== null) state.setTimer('grace', reconnectGraceMs(state) * 1000);
 }
 
-export function onGraceExpired(state: SourceState): void {
+export function onReconnectGraceExpired(state: SourceState): void {
   const { linkOutage } = state;
   if (linkOutage === null || !canWaitForLink(state)) return;
   const { to } = state.options;
@@ -139,7 +139,7 @@ export function tryRecoverFromTransferError(state: SourceState, error: DwcpError
   }
   if (state.linkOutage === null || !canSurviveAgentRestart(state)) return false;
   const isUnreachableError = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  if (!isUnreachableError && isReattachable(state.options.terms)) return false;
+  if (!isUnreachableError && keepsPagesOnAgentRestart(state.options.terms)) return false;
   state.isTransferLost = true;
   return true;
 }

@@ -71,7 +71,7 @@ export function enterOutcomeUnknown(state: SourceState, cause: DwcpError): void 
   const hint =
     'The VM stays paused until the source learns whether the cluster completed or aborted the migration, which needs a quorum. It then resumes automatically on the right host.';
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
-  state.enter('outcomeUnknown', `${message}. ${hint}`);
+  state.enterPhase('outcomeUnknown', `${message}. ${hint}`);
   proposeAbortToLearnOwner(state);
 }
 
@@ -142,7 +142,7 @@ function onCommitted(state: SourceState): void {
     state.cancelTimer('outcome');
     return startPostcopyTransfer(state);
   }
-  state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
+  state.enterPhase('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
   if (state.hasPeerResumedVm) return onPeerResumed(state, state.hasPeerReportedAllPages);
   awaitRunConfirmation(state);
 }
@@ -201,7 +201,7 @@ export function onOutcomeTimeout(state: SourceState): void {
   }
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
   const isConfirmationOverdue =
-    state.phase === 'committed' && state.nowUs >= state.confirmDeadlineUs;
+    state.phase === 'committed' && state.nowUs >= state.runConfirmationDeadlineUs;
   if (isConfirmationOverdue) enterUnconfirmed(state, 'it does not answer');
   askWhetherVmResumed(state);
   state.setTimer('outcome', QUERY_RETRY_US);
@@ -241,7 +241,7 @@ function resumeFrozenVm(state: SourceState): void {
   state.isCommitted = false;
   state.isAwaitingOperatorChoice = false;
   state.cancelTimer('outcome');
-  state.enter('unfencing', state.failure?.message ?? 'the migration was aborted');
+  state.enterPhase('unfencing', state.failure?.message ?? 'the migration was aborted');
   // If the hypervisor's migration is still open, resume the VM by aborting it, which also undoes
   // the changes made for the final copy.
   state.pendingOperation = state.isOutgoingOpen ? 'abortGuest' : 'unfence';
@@ -257,13 +257,13 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
   const ownerText = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
   state.logDecision('lost', ownerText);
   if (isDestinationMissingPages(state)) {
-    state.isLost = true;
+    state.isVmLostOrReassigned = true;
     const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'Start the VM again from its disks or a backup.',
     });
   } else if (!state.isCommitted) {
-    state.isLost = true;
+    state.isVmLostOrReassigned = true;
     const what = `the paused process of "${guestName}" that a migration left on this host was killed: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_NOT_OWNER', what, {
       hint: 'See where it is with: dwcp status',
@@ -273,7 +273,7 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
     state.vmHistory !== null &&
     state.vmHistory.ranEpoch < epoch
   ) {
-    state.isLost = true;
+    state.isVmLostOrReassigned = true;
     const what = `"${guestName}" was handed over to ${state.options.to}, which never reported that the VM runs: ${ownerText}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'The paused process that the migration left on the source was killed. See who owns the VM with: dwcp status',
@@ -292,7 +292,7 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
 function destroyOutdatedCopy(state: SourceState): void {
   const what = `the paused process of "${state.options.terms.guestName}" that a migration left on this host was killed: the VM ran, or may have run, on another host after the pause, so the memory of that process cannot be trusted`;
   state.logDecision('lost', what);
-  state.isLost = true;
+  state.isVmLostOrReassigned = true;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
     hint: 'The VM has been given back to the source host. Start it there from its disks.',
   });

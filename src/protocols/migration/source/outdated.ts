@@ -11,8 +11,8 @@ import type { SourceState } from './state.ts';
 import { onVerificationFailed, sendNextDigests } from './verification.ts';
 
 export function recordFrozenCopyOutdated(state: SourceState): void {
-  if (state.outdatedRecordStatus !== 'none') return;
-  state.outdatedRecordStatus = 'writing';
+  if (state.copyOutdatedMarkStatus !== 'none') return;
+  state.copyOutdatedMarkStatus = 'writing';
   state.emit({
     type: 'persist',
     token: 'outdated',
@@ -26,8 +26,8 @@ export function recordFrozenCopyOutdated(state: SourceState): void {
  * failed, skip the memory comparison and destroy the process now, so that a restarted agent cannot
  * resume it.
  */
-export function onOutdatedRecordStored(state: SourceState, outcome: Outcome<void>): void {
-  state.outdatedRecordStatus = outcome.ok ? 'written' : 'none';
+export function onCopyMarkedOutdated(state: SourceState, outcome: Outcome<void>): void {
+  state.copyOutdatedMarkStatus = outcome.ok ? 'written' : 'none';
   if (state.phase !== 'verifying') return;
   if (outcome.ok) sendNextDigests(state);
   else onVerificationFailed(state, outcome.error);

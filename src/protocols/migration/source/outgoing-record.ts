@@ -11,7 +11,7 @@ export function recordOutgoingMigration(state: SourceState): void {
   writeRecord(state);
 }
 
-export function onLimitChanged(state: SourceState, bytesPerSec: number): void {
+export function onBandwidthLimitChanged(state: SourceState, bytesPerSec: number): void {
   state.changedLimitBytesPerSec = bytesPerSec;
   if (state.hasOutgoingRecord) writeRecord(state);
 }
@@ -19,7 +19,7 @@ export function onLimitChanged(state: SourceState, bytesPerSec: number): void {
 export function deleteOutgoingRecord(state: SourceState): void {
   if (!state.hasOutgoingRecord) return;
   state.hasOutgoingRecord = false;
-  state.emit({ type: 'forget', token: 'forgetOutgoing', key: keyOf(state) });
+  state.emit({ type: 'forget', token: 'forgetOutgoing', key: outgoingRecordKey(state) });
 }
 
 function writeRecord(state: SourceState): void {
@@ -30,11 +30,11 @@ function writeRecord(state: SourceState): void {
   state.emit({
     type: 'persist',
     token: 'outgoing',
-    key: keyOf(state),
+    key: outgoingRecordKey(state),
     record: { kind: 'outgoing', value: { reference, to, terms, ...options } },
   });
 }
 
-function keyOf(state: SourceState): string {
+function outgoingRecordKey(state: SourceState): string {
   return recordKey('outgoing', state.options.terms.migrationId);
 }

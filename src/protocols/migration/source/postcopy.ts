@@ -14,7 +14,7 @@ import {
   enterUnconfirmed,
   QUERY_RETRY_US,
 } from './confirmation.ts';
-import { setGraceTimer } from './interruption.ts';
+import { setReconnectGraceTimer } from './interruption.ts';
 import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 
@@ -25,8 +25,8 @@ import type { SourceState } from './state.ts';
 export function pauseForPostcopy(state: SourceState, reason: string): void {
   state.isPostcopy = true;
   state.vmPausedAtUs = state.nowUs;
-  state.enter('fencing', reason);
-  setGraceTimer(state);
+  state.enterPhase('fencing', reason);
+  setReconnectGraceTimer(state);
   state.pendingOperation = 'fence';
   state.emit({ type: 'stopForPostcopy' });
 }
@@ -37,7 +37,7 @@ export function pauseForPostcopy(state: SourceState, reason: string): void {
  */
 export function startPostcopyTransfer(state: SourceState): void {
   const { to } = state.options;
-  state.enter('switching', `${to} owns the VM, sending the device state`);
+  state.enterPhase('switching', `${to} owns the VM, sending the device state`);
   state.logDecision('postcopy', 'losing either host now loses the VM');
   state.pendingOperation = 'postcopy';
   state.emit({ type: 'postcopy' });
@@ -55,7 +55,7 @@ export function onRunningAtDestination(state: SourceState): void {
   const { to } = state.options;
   state.failure = null;
   if (state.areAllPagesDelivered) return destroySource(state);
-  state.enter(
+  state.enterPhase(
     'postcopy',
     `post-copy: the VM runs at ${to} and fetches its remaining memory from the source`,
   );
@@ -88,7 +88,7 @@ export function onPostcopyBroken(state: SourceState, error: DwcpError): void {
   const hint =
     'The missing pages are in the paused source process, which is kept. Keep both hosts up and restore the link between them: if either host fails, the VM is lost.';
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', message, { hint });
-  state.enter('postcopy', `${message}. ${hint}`);
+  state.enterPhase('postcopy', `${message}. ${hint}`);
 }
 
 /**
@@ -124,7 +124,7 @@ function failPostcopyWithoutSource(state: SourceState): void {
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
     hint: `If the VM hangs on ${to}, stop it and start it again from its disks.`,
   });
-  state.isLost = true;
+  state.isVmLostOrReassigned = true;
   if (state.pendingOperation === 'postcopy') state.pendingOperation = null;
   destroySource(state);
 }

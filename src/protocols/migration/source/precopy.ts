@@ -7,17 +7,21 @@ import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { LadderDecision } from '../ladder.ts';
-import { crcFallbackMessage, isReattachable, type MigrationMessage } from '../types.ts';
+import { crcFallbackMessage, keepsPagesOnAgentRestart, type MigrationMessage } from '../types.ts';
 import { cannotHoldError } from '../unholdable.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { awaitPeerProcessStart } from './early-start.ts';
 import { freezeForSwitchover } from './freeze.ts';
 import { onHeldRoundDone, resetDowntimePrediction, tryReturnToHold } from './hold.ts';
-import { onLinkInterrupted, setGraceTimer, tryRecoverFromTransferError } from './interruption.ts';
+import {
+  onLinkInterrupted,
+  setReconnectGraceTimer,
+  tryRecoverFromTransferError,
+} from './interruption.ts';
 import { prepareCommand, prepareRefusedError } from './log.ts';
 import { recordOutgoingMigration } from './outgoing-record.ts';
 import { pauseForPostcopy } from './postcopy.ts';
-import { onRepeatedPrepareApplied, reopenTransfer, requestReceivedHashes } from './reattach.ts';
+import { onRepeatedPrepareApplied, reopenTransfer, requestPeerPageHashes } from './reattach.ts';
 import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, prepareTimeoutUs, type SourceState } from './state.ts';
 import type { SourceInput } from './types.ts';
@@ -31,7 +35,7 @@ const DESTINATION_LOAD_TIMEOUT_US = 60_000_000;
 export function beginProposingMigration(state: SourceState): void {
   const { to } = state.options;
   if (!state.linkIsUp) return state.finish({ type: 'stayed', error: peerUnreachableError(to) });
-  state.enter('proposing', 'recording the migration in the cluster log');
+  state.enterPhase('proposing', 'recording the migration in the cluster log');
   state.proposeDeadlineUs = state.nowUs + PROPOSE_TIMEOUT_MS * 1000;
   proposePrepare(state);
 }
@@ -66,7 +70,7 @@ export function onPrepareApplied(state: SourceState, outcome: Outcome<OwnershipA
 function askDestinationToPrepare(state: SourceState): void {
   const { terms: parameters, to } = state.options;
   if (!state.linkIsUp) return beginAbort(state, peerUnreachableError(to), false);
-  state.enter('preparing', 'waiting for the destination to prepare');
+  state.enterPhase('preparing', 'waiting for the destination to prepare');
   state.send({ type: 'prepareRequest', terms: parameters });
   state.setTimer('prepare', prepareTimeoutUs(parameters));
 }
@@ -85,15 +89,15 @@ export function onPrepareReply(
   if (!isExpected || state.isOutgoingOpen || state.pendingOperation !== null) return;
   state.cancelTimer('prepare');
   if (!outcome.ok) return beginAbort(state, outcome.error, state.isReattaching);
-  if (!state.isReattaching) state.enter('opening', 'the destination is ready');
+  if (!state.isReattaching) state.enterPhase('opening', 'the destination is ready');
   state.peerHasEarlierPages =
-    isReattachable(state.options.terms) || outcome.value['holdsPages'] === true;
+    keepsPagesOnAgentRestart(state.options.terms) || outcome.value['holdsPages'] === true;
   if (state.hold !== null) state.hold.canPeerRecheck = canRecheck === true;
   state.isPeerProcessStarting = outcome.value['isStarting'] === true;
-  state.peerSlowSinceUs = null;
+  state.peerStartSlowSinceUs = null;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
-  state.sendsDigestRuns = takesDigestRuns === true;
-  state.sendsDiskRuns = takesDiskRuns === true;
+  state.sendsMemoryDigestRuns = takesDigestRuns === true;
+  state.sendsDiskDigestRuns = takesDiskRuns === true;
   if (state.digestKey === null) state.logDecision('unkeyed', crcFallbackMessage(state.options.to));
   recordOutgoingMigration(state);
   state.pendingOperation = 'openOutgoing';
@@ -109,29 +113,34 @@ export function onOutgoingOpened(
   state.pendingOperation = null;
   if (outcome.ok) state.isOutgoingOpen = true;
   const prefersStrictVerify = outcome.ok && outcome.value?.comparesBefore === true;
-  const isVerifyAsked = state.options.asked?.verify !== undefined;
+  const isVerifyModeExplicit = state.options.asked?.verify !== undefined;
   if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
   // Without a digest key the destination runs an older release. It does not hash the pages that it
   // passes to its QEMU, so it has no digests to compare with ours.
   const hasNoDigests = prefersStrictVerify && state.digestKey === null;
-  state.isVerificationOmitted = hasNoDigests && state.verifyMode === 'after' && !isVerifyAsked;
+  state.isVerificationOmitted =
+    hasNoDigests && state.verifyMode === 'after' && !isVerifyModeExplicit;
   state.uncomparedMemoryText = (outcome.ok && outcome.value?.uncompared) || null;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
   // far.
-  state.isWritten = false;
+  state.isVmStateWritten = false;
   if (state.pendingAbort !== null) return abortAndResumeVm(state);
   // The destination lost its incoming VM while we were opening the transfer, so start over. If the
   // link is down, `onLinkRestored` does that after reconnecting.
   if (state.isTransferLost) return state.linkIsUp ? reopenTransfer(state) : undefined;
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
-  const streamReason = outcome.value?.memory?.reason ?? null;
-  if (state.hold !== null && streamReason !== null) {
-    return beginAbort(state, cannotHoldError(state.options.terms.guestName, streamReason), true);
+  const noDirectPathReason = outcome.value?.memory?.reason ?? null;
+  if (state.hold !== null && noDirectPathReason !== null) {
+    return beginAbort(
+      state,
+      cannotHoldError(state.options.terms.guestName, noDirectPathReason),
+      true,
+    );
   }
   resetDowntimePrediction(state);
-  if (state.isReattaching && state.peerHasEarlierPages) return requestReceivedHashes(state);
+  if (state.isReattaching && state.peerHasEarlierPages) return requestPeerPageHashes(state);
   state.isReattaching = false;
-  state.enter('precopy', 'sending all memory');
+  state.enterPhase('precopy', 'sending all memory');
   startNextRound(state);
 }
 
@@ -173,7 +182,7 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
     stopped,
   };
   if (hold?.isHeld) return onHeldRoundDone(state, hold, measurements);
-  applyLadderDecision(state, state.ladder.afterRound(measurements));
+  applyLadderDecision(state, state.ladder.decideAfterRound(measurements));
 }
 
 function applyLadderDecision(state: SourceState, decision: LadderDecision): void {
@@ -194,9 +203,9 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
     return state.emit({ type: 'help', help: decision.help });
   }
   if (decision.action === 'postcopy') return pauseForPostcopy(state, decision.reason);
-  state.enter('stopAndCopy', decision.reason);
+  state.enterPhase('stopAndCopy', decision.reason);
   state.vmPausedAtUs = state.nowUs;
-  setGraceTimer(state);
+  setReconnectGraceTimer(state);
   state.pendingOperation = 'stopAndCopy';
   state.emit({ type: 'stopAndCopy' });
 }
@@ -205,7 +214,7 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
  * Takes the outcome of a measure to make pre-copy converge, such as throttling. If it succeeded,
  * another round measures its effect. If it failed, the next measure is tried.
  */
-export function onMeasureDone(state: SourceState, outcome: Outcome<void>): void {
+export function onConvergenceMeasureDone(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase !== 'precopy' || state.pendingOperation !== 'help') return;
   state.pendingOperation = null;
   // The link broke meanwhile, which ended the cutover.
@@ -224,10 +233,10 @@ export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
   state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
-  state.enter('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');
+  state.enterPhase('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');
   state.send({ type: 'copied' });
   state.setTimer('loaded', DESTINATION_LOAD_TIMEOUT_US);
-  if (state.isWritten) onVmStateWritten(state);
+  if (state.isVmStateWritten) onVmStateWritten(state);
 }
 
 /**
@@ -235,7 +244,7 @@ export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport
  * the load fails, the abort in the log lets the VM resume on the source.
  */
 export function onVmStateWritten(state: SourceState): void {
-  state.isWritten = true;
+  state.isVmStateWritten = true;
   if (state.phase !== 'awaitLoaded' || state.verifyMode === 'strict') return;
   state.cancelTimer('loaded');
   freezeForSwitchover(state);

@@ -19,7 +19,7 @@ import { protocolViolation } from '../errors.ts';
 import { memoryPageCountOf } from '../page-space.ts';
 import {
   HASH_REQUESTS_IN_FLIGHT_MAX,
-  isReattachable,
+  keepsPagesOnAgentRestart,
   type MigrationMessage,
   PAGES_PER_HASH_REQUEST,
 } from '../types.ts';
@@ -36,7 +36,7 @@ export function continueAfterAgentRestart(state: SourceState): void {
   state.isPrepareProposed = true;
   state.hasOutgoingRecord = true;
   state.isReattaching = true;
-  state.enter('proposing', 'the agent restarted, checking that the migration is still valid');
+  state.enterPhase('proposing', 'the agent restarted, checking that the migration is still valid');
   const command = prepareCommand(state);
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: null });
 }
@@ -53,7 +53,7 @@ export function onRepeatedPrepareApplied(
   state.agentRestartCount += 1;
   // Resume the VM, which the previous agent process may have left paused. That is safe, because the
   // replicated log has just confirmed that this host owns it.
-  state.enter('reattaching', 'the agent restarted, continuing the migration');
+  state.enterPhase('reattaching', 'the agent restarted, continuing the migration');
   state.pendingOperation = 'unfence';
   state.emit({ type: 'unfence' });
 }
@@ -66,7 +66,7 @@ export function reattachAfterRestart(state: SourceState): void {
   state.isReattaching = true;
   state.agentRestartCount += 1;
   state.cancelTimer('prepare');
-  state.enter('reattaching', `${state.options.to} restarted, asking it to continue`);
+  state.enterPhase('reattaching', `${state.options.to} restarted, asking it to continue`);
   reopenTransfer(state);
 }
 
@@ -76,7 +76,7 @@ export function restartCopyFromScratch(state: SourceState, reason: string): void
   state.startOverReason = reason;
   state.startOverCount += 1;
   state.logDecision('starting over', reason);
-  state.enter('reattaching', `starting the copy over, because ${reason}`);
+  state.enterPhase('reattaching', `starting the copy over, because ${reason}`);
   reopenTransfer(state);
 }
 
@@ -114,7 +114,7 @@ function askToReattach(state: SourceState): void {
   state.uncomparedHashBlocks = [];
   const { terms: parameters } = state.options;
   state.send(
-    isReattachable(parameters)
+    keepsPagesOnAgentRestart(parameters)
       ? { type: 'reattachAfterRestart' }
       : { type: 'prepareRequest', terms: parameters },
   );
@@ -126,7 +126,7 @@ function askToReattach(state: SourceState): void {
  * `HASH_REQUESTS_IN_FLIGHT_MAX` requests pending. Called again for every answer, which restarts the
  * timeout.
  */
-export function requestReceivedHashes(state: SourceState): void {
+export function requestPeerPageHashes(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
   const pageCount = memoryPageCountOf(state.options.terms);
   while (
@@ -148,10 +148,10 @@ export function repeatHashRequests(state: SourceState): void {
   // After a broken link the destination aborts unless the source says that it continues.
   state.send({ type: 'reattach' });
   state.hashesRequestedCount = state.hashesReceivedCount;
-  requestReceivedHashes(state);
+  requestPeerPageHashes(state);
 }
 
-export function onReceivedPageHashes(
+export function onPeerPageHashes(
   state: SourceState,
   { firstPage, hashes }: MigrationMessage & { type: 'heldPages' },
 ): void {
@@ -168,11 +168,11 @@ export function onReceivedPageHashes(
   }
   state.hashesReceivedCount += pages;
   state.uncomparedHashBlocks.push({ firstPage, hashes });
-  compareReceivedHashes(state);
-  requestReceivedHashes(state);
+  comparePeerPageHashes(state);
+  requestPeerPageHashes(state);
 }
 
-function compareReceivedHashes(state: SourceState): void {
+function comparePeerPageHashes(state: SourceState): void {
   if (state.pendingOperation !== null) return;
   const block = state.uncomparedHashBlocks.shift();
   if (block === undefined) return;
@@ -180,7 +180,7 @@ function compareReceivedHashes(state: SourceState): void {
   state.emit({ type: 'compareReceived', ...block });
 }
 
-export function onReceivedHashesCompared(state: SourceState, outcome: Outcome<number>): void {
+export function onPeerPageHashesCompared(state: SourceState, outcome: Outcome<number>): void {
   // Ignore the result of comparing page hashes if the transfer has meanwhile been closed or
   // aborted.
   if (state.pendingOperation !== 'compareReceived') return;
@@ -190,11 +190,11 @@ export function onReceivedHashesCompared(state: SourceState, outcome: Outcome<nu
   const remainingPages = pageCount - state.hashesComparedCount;
   state.hashesComparedCount += Math.min(PAGES_PER_HASH_REQUEST, remainingPages);
   state.pagesAlreadyAtPeer += outcome.value;
-  if (state.hashesComparedCount < pageCount) return compareReceivedHashes(state);
+  if (state.hashesComparedCount < pageCount) return comparePeerPageHashes(state);
   state.isReattaching = false;
   state.cancelTimer('prepare');
   const reason = `${state.pagesAlreadyAtPeer} of ${pageCount} pages are at ${state.options.to} already`;
   state.logDecision('regained', reason);
-  state.enter('precopy', reason);
+  state.enterPhase('precopy', reason);
   startNextRound(state);
 }

@@ -15,24 +15,24 @@ const STORAGE_LOCK_LINGER_US = 6_000_000;
 
 export function destroySource(state: SourceState): void {
   assert(
-    state.isCommitted || state.isLost,
+    state.isCommitted || state.isVmLostOrReassigned,
     'the source is destroyed only once another host owns the VM',
   );
   state.cancelTimer('verify');
-  state.enter('releasing', 'another host owns the VM, removing the source copy');
+  state.enterPhase('releasing', 'another host owns the VM, removing the source copy');
   destroySourceWhenIdle(state);
 }
 
 /** Destroys the source VM as soon as no digests are being read from its frozen memory. */
 export function destroySourceWhenIdle(state: SourceState): void {
   if (state.phase !== 'releasing' || state.pendingOperation !== null) return;
-  if (!state.storageHandover.lingers || state.isLost) return emitDestroySource(state);
+  if (!state.storageHandover.lingers || state.isVmLostOrReassigned) return emitDestroySource(state);
   state.progressText = "waiting for the guest's next write to take over the storage's lock";
   state.pendingOperation = 'linger';
   state.setTimer('linger', STORAGE_LOCK_LINGER_US);
 }
 
-export function onLingerExpired(state: SourceState): void {
+export function onStorageLockLingerExpired(state: SourceState): void {
   if (state.pendingOperation === 'linger') emitDestroySource(state);
 }
 
@@ -56,7 +56,7 @@ export function onSourceDestroyedOrResumed(
     return finishMigration(state);
   }
   if (operation !== 'destroySource') return deleteMigrationRecords(state);
-  state.enter('settling', state.progressText);
+  state.enterPhase('settling', state.progressText);
   // The source VM's process is dead. Delete the VM's record first, and the record that it was
   // frozen for this migration second. After a crash in between, the remaining record lets the agent
   // finish the clean-up. In the other order, the agent would believe that it still runs the dead
@@ -72,12 +72,12 @@ export function onFreezeRecordDeleted(state: SourceState, outcome: Outcome<void>
 }
 
 function finishMigration(state: SourceState): void {
-  if (state.isCommitted && !state.isLost) {
+  if (state.isCommitted && !state.isVmLostOrReassigned) {
     return state.finish({ type: 'moved', verification: summarizeVerification(state) });
   }
   const error = state.failure;
   assert(error !== null, 'a failed migration has an error');
-  state.finish({ type: state.isLost ? 'lost' : 'stayed', error });
+  state.finish({ type: state.isVmLostOrReassigned ? 'lost' : 'stayed', error });
 }
 
 function summarizeVerification(state: SourceState): Verification | null {
@@ -92,7 +92,7 @@ function summarizeVerification(state: SourceState): Verification | null {
     return disk === null ? [] : [{ name: disk.name, isEqual }];
   });
   const complete = comparedPages === pageCount && state.uncomparedMemoryText === null;
-  const cutShortBy = state.verifyEndedEarlyReason ?? state.uncomparedMemoryText;
-  const isKeyed = state.digestKey !== null;
-  return { comparedPages, differentPages, complete, isKeyed, cutShortBy, disks };
+  const earlyEndReason = state.verifyEndedEarlyReason ?? state.uncomparedMemoryText;
+  const usesKeyedDigests = state.digestKey !== null;
+  return { comparedPages, differentPages, complete, usesKeyedDigests, earlyEndReason, disks };
 }

@@ -78,7 +78,7 @@ export class SourceState {
   /** The VM was already paused before the migration reached the switchover. */
   staysPaused = false;
   /** The VM's process has written its whole state and may be frozen while the destination QEMU loads. */
-  isWritten = false;
+  isVmStateWritten = false;
   hasPeerLoadedVm = false;
   /**
    * When memory is verified: the requested mode, or `strict` (before the switchover) if the
@@ -136,7 +136,7 @@ export class SourceState {
   /** The destination takes pages, but its process has yet to start. */
   isPeerProcessStarting = false;
   /** When the destination first said that its process is slow to start. */
-  peerSlowSinceUs: number | null = null;
+  peerStartSlowSinceUs: number | null = null;
   agentRestartCount = 0;
   hasOutgoingRecord = false;
   /** The bandwidth limit, if an operator has changed it since the migration began. */
@@ -184,14 +184,14 @@ export class SourceState {
    * Progress in recording on disk that the VM has run at the destination. From then on, the frozen
    * VM process on this host is stale and must not be resumed.
    */
-  outdatedRecordStatus: 'none' | 'writing' | 'written';
+  copyOutdatedMarkStatus: 'none' | 'writing' | 'written';
   /**
    * When the destination must have confirmed that the VM runs. After that, the phase becomes
    * `unconfirmed`.
    */
-  confirmDeadlineUs = 0;
+  runConfirmationDeadlineUs = 0;
   /** The VM ended, or another host got it by other means than this migration. */
-  isLost = false;
+  isVmLostOrReassigned = false;
   /**
    * What the replicated log remembers about the VM, such as where it last ran and on which disks.
    * Null while the cluster uses an older log format.
@@ -217,14 +217,14 @@ export class SourceState {
   postcopyError: DwcpError | null = null;
 
   // Verification
-  sendsDigestRuns = false;
-  sendsDiskRuns = false;
+  sendsMemoryDigestRuns = false;
+  sendsDiskDigestRuns = false;
   nextPageToDigest = 0;
   /** What is digested but not sent yet, piece by piece. */
   readonly unsentDigestPieces: DigestRun[][] = [];
   nextPageToSendDigest = 0;
   /** Where each block ends that the destination has not answered. */
-  unansweredBlockEnds: number[] = [];
+  unansweredBlockEndPages: number[] = [];
   comparedPages = 0;
   differentPages = 0;
   /** The number of differing pages in each range: the memory, then each disk. */
@@ -239,7 +239,7 @@ export class SourceState {
     this.isFrozenProcessGone = options.isFrozenProcessGone ?? false;
     this.isPostcopy = options.isPostcopy ?? false;
     this.hasPeerResumedVm = options.isOutdated ?? false;
-    this.outdatedRecordStatus = this.hasPeerResumedVm ? 'written' : 'none';
+    this.copyOutdatedMarkStatus = this.hasPeerResumedVm ? 'written' : 'none';
     const { terms: parameters, asked } = options;
     this.verifyMode = parameters.verify;
     this.hold = parameters.isHeld ? new HoldState() : null;
@@ -304,7 +304,7 @@ export class SourceState {
     this.emit({ type: 'decided', what, reason });
   }
 
-  enter(phase: SourcePhase, reason: string): void {
+  enterPhase(phase: SourcePhase, reason: string): void {
     this.phase = phase;
     this.progressText = reason;
   }

@@ -231,12 +231,12 @@ export interface Verification {
    * True if pages were compared by keyed hash. False if one host runs an older release, which has
    * only CRCs.
    */
-  readonly isKeyed: boolean;
+  readonly usesKeyedDigests: boolean;
   /**
    * Why the comparison of source and destination memory stopped before the last page. Null if it
    * covered every page, or if the cause is unknown.
    */
-  readonly cutShortBy: string | null;
+  readonly earlyEndReason: string | null;
   /**
    * The migrated disks. `isEqual` is null if a disk was only partly verified and showed no
    * difference.

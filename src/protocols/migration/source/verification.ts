@@ -11,7 +11,7 @@ import { protocolViolation } from '../errors.ts';
 import { regionIndexAt } from '../page-space.ts';
 import type { MigrationMessage } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
-import { piecePageCountAt, sendDigestBlocks } from './digest-blocks.ts';
+import { digestPiecePageCountAt, sendDigestBlocks } from './digest-blocks.ts';
 import { freezeForSwitchover } from './freeze.ts';
 import { destroySource, destroySourceWhenIdle } from './settlement.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
@@ -56,7 +56,7 @@ export function mayVerifyBeforeSwitchover({
 }
 
 export function startStrictVerification(state: SourceState): void {
-  state.enter('strictVerify', 'verifying memory before the VM resumes');
+  state.enterPhase('strictVerify', 'verifying memory before the VM resumes');
   armVerifyTimeout(state);
   sendNextDigests(state);
 }
@@ -67,7 +67,7 @@ export function startVerification(state: SourceState): void {
   if (!state.linkIsUp || state.hasPeerLostDigests) {
     return onVerificationFailed(state, peerUnreachableError(state.options.to));
   }
-  state.enter('verifying', 'the VM runs at the destination, verifying the transferred data');
+  state.enterPhase('verifying', 'the VM runs at the destination, verifying the transferred data');
   armVerifyTimeout(state);
   sendNextDigests(state);
 }
@@ -86,7 +86,7 @@ export function isVerifying(state: SourceState): boolean {
 /** Sends what the destination has room for, and meanwhile digests the next piece. */
 export function sendNextDigests(state: SourceState): void {
   // Hashing keeps the host busy, which would delay that record, and with it the news that the VM runs.
-  if (state.phase === 'verifying' && state.outdatedRecordStatus !== 'written') return;
+  if (state.phase === 'verifying' && state.copyOutdatedMarkStatus !== 'written') return;
   sendDigestBlocks(state);
   const hasCapacity = state.unsentDigestPieces.length < UNSENT_DIGEST_PIECES_MAX;
   if (
@@ -97,7 +97,7 @@ export function sendNextDigests(state: SourceState): void {
     return;
   state.pendingOperation = 'digests';
   const firstPage = state.nextPageToDigest;
-  state.emit({ type: 'digests', firstPage, pageCount: piecePageCountAt(state, firstPage) });
+  state.emit({ type: 'digests', firstPage, pageCount: digestPiecePageCountAt(state, firstPage) });
 }
 
 /**
@@ -117,7 +117,11 @@ export function onDigestsComputed(
   if (state.pendingAbort !== null) return abortAndResumeVm(state);
   if (!isVerifying(state)) return destroySourceWhenIdle(state);
   const isDisk = regionIndexAt(state.regions, firstPage) > 0;
-  const outcome = checkDigestsComplete(digestOutcome, piecePageCountAt(state, firstPage), isDisk);
+  const outcome = checkDigestsComplete(
+    digestOutcome,
+    digestPiecePageCountAt(state, firstPage),
+    isDisk,
+  );
   if (!outcome.ok) return onVerificationFailed(state, outcome.error);
   state.nextPageToDigest = firstPage + totalPageCount(outcome.value);
   state.unsentDigestPieces.push([...outcome.value]);
@@ -147,7 +151,9 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
     (state.differentPagesByRegion[region] ?? 0) + newDifferentPages;
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
-  state.unansweredBlockEnds = state.unansweredBlockEnds.filter((end) => end > comparedPages);
+  state.unansweredBlockEndPages = state.unansweredBlockEndPages.filter(
+    (end) => end > comparedPages,
+  );
   if (comparedPages < verificationEndPage(state)) {
     // Restart the timeout after each partial result, because verifying a large disk takes a long
     // time.

@@ -64,7 +64,7 @@ export class CallQueue<Call extends QueuedCall> {
   /** The batch to propose. It stays the same until `close`. */
   open(): Batch<Call> {
     assert(!this.isEmpty, 'a batch has a call');
-    this.#openBatch ??= this.#take();
+    this.#openBatch ??= this.#takeNextBatch();
     return this.#openBatch;
   }
 
@@ -73,7 +73,7 @@ export class CallQueue<Call extends QueuedCall> {
     this.#openBatch = null;
   }
 
-  #take(): Batch<Call> {
+  #takeNextBatch(): Batch<Call> {
     const calls: Call[] = [];
     const writes: DocumentWrite[] = [];
     const deferredCalls = this.#hasLeases()

@@ -55,9 +55,9 @@ export function readBatch(reader: ByteReader): BatchCommand | null {
     ? unguardedWrites.map((write) => readLeaseGuard(reader, write))
     : unguardedWrites;
   if (hasGuards && !hasLeaseGuard({ writes })) return reader.markDamaged(null);
-  const isBounded =
+  const isBatchWithinLimits =
     writes.length <= COLLECTION_LIMITS.writesPerBatch && writes.every(isWithinLimits);
-  return isBounded
+  return isBatchWithinLimits
     ? { type: 'batch', host, bootCount, sequence, writes }
     : reader.markDamaged(null);
 }
@@ -87,8 +87,8 @@ export function writeLeaseCommand(writer: ByteWriter, command: LeaseCommand): By
 export function readLeaseCommand(reader: ByteReader): LeaseCommand | null {
   const [host, bootCount, sequence] = [reader.name(), reader.number(), reader.number()];
   const changes = reader.list(() => readLeaseChange(reader));
-  const isBounded = changes.length <= 2 * LEASE_LIMITS.candidacies;
-  return isBounded
+  const isWithinChangeLimit = changes.length <= 2 * LEASE_LIMITS.candidacies;
+  return isWithinChangeLimit
     ? { type: 'leases', host, bootCount, sequence, changes }
     : reader.markDamaged(null);
 }

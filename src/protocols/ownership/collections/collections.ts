@@ -80,7 +80,7 @@ export class Collections {
       this.#lastReceiptByHost.delete(host);
   }
 
-  forgetDismissed(): void {
+  forgetDismissedHosts(): void {
     for (const host of this.#lastReceiptByHost.keys()) {
       if (!this.#hosts.has(host)) this.#lastReceiptByHost.delete(host);
     }
@@ -90,7 +90,7 @@ export class Collections {
    * For a forced recovery: gives every document a revision that no caller can have seen. The lost
    * log may have used the same numbers for other values.
    */
-  renumber(): void {
+  renumberRevisions(): void {
     if (this.#lastRevision > 0) this.#lastRevision += RECOVERY_REVISION_GAP;
     this.#drafts.all = [];
     for (const [key, { text }] of [...this.#documentsByKey]) this.#store(key, text);

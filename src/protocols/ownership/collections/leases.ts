@@ -19,7 +19,7 @@ import type { ByteReader, ByteWriter } from '../bytes.ts';
 export interface LeaseContext {
   readonly clusterId: () => string | null;
   /** Counts the forced recoveries that this state has been through. */
-  readonly recoveries: () => number;
+  readonly recoveryCount: () => number;
 }
 
 export class Leases {
@@ -51,7 +51,7 @@ export class Leases {
   }
 
   apply(command: LeaseCommand): void {
-    for (const change of command.changes) this.#change(command, change);
+    for (const change of command.changes) this.#applyLeaseChange(command, change);
   }
 
   /** Ends the terms of these hosts. The records stay, so that candidates still wait their time. */
@@ -63,14 +63,14 @@ export class Leases {
   }
 
   /** For a forced recovery: the lost log may have had later terms, and later renewals. */
-  renumber(): void {
+  renumberForRecovery(): void {
     if (this.#lastRevision > 0) this.#lastRevision += RECOVERY_REVISION_GAP;
     for (const [name, lease] of this.#leasesByName) {
       this.#leasesByName.set(name, { ...lease, host: null, revision: this.#nextRevision() });
     }
   }
 
-  #change({ host, sequence }: LeaseCommand, change: LeaseChange): void {
+  #applyLeaseChange({ host, sequence }: LeaseCommand, change: LeaseChange): void {
     const { name } = change;
     const lease = this.get(name);
     const isHolder = lease?.host === host;
@@ -103,7 +103,7 @@ export class Leases {
 
   #nextRevision(): number {
     // Even before the first lease, a log that a recovery replaced may have used tokens.
-    this.#lastRevision ||= this.#cluster.recoveries() * RECOVERY_REVISION_GAP;
+    this.#lastRevision ||= this.#cluster.recoveryCount() * RECOVERY_REVISION_GAP;
     this.#lastRevision += 1;
     return this.#lastRevision;
   }

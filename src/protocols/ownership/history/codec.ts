@@ -35,44 +35,44 @@ export function readRunReport(reader: ByteReader): RunReportCommand {
 }
 
 export function writeHistory(writer: ByteWriter, history: VmHistory): void {
-  const optionalName = (name: string | null): void =>
-    void writer.optional(name, (present) => writer.name(present));
+  const writeOptionalName = (name: string | null): void =>
+    void writer.optional(name, (presentName) => writer.name(presentName));
   writer.number(history.lastEpoch).name(history.lastOwner);
-  optionalName(history.migratedFrom);
-  optionalName(history.claimedFrom);
+  writeOptionalName(history.migratedFrom);
+  writeOptionalName(history.claimedFrom);
   writer.number(history.ranEpoch);
-  optionalName(history.copyingMigration);
+  writeOptionalName(history.copyingMigration);
   writer.list(history.images, ({ drive, file, format, host, formerFiles, movedAt }) => {
     writer.optional(drive, (name) => writer.document(name));
     writer.document(file).document(format);
-    optionalName(host);
+    writeOptionalName(host);
     writer.list(formerFiles, (former) => writer.document(former)).number(movedAt);
   });
   writer.byte(history.isSameRun ? 1 : 0);
-  optionalName(history.unreportedOn);
+  writeOptionalName(history.unreportedOn);
   writer.number(history.revision);
 }
 
 export function readHistory(reader: ByteReader): VmHistory {
-  const optionalName = (): string | null => reader.optional(() => reader.name());
+  const readOptionalName = (): string | null => reader.optional(() => reader.name());
   const readImage = (): CurrentImage => ({
     drive: reader.optional(() => reader.document()),
     file: reader.document(),
     format: reader.document(),
-    host: optionalName(),
+    host: readOptionalName(),
     formerFiles: reader.list(() => reader.document()),
     movedAt: reader.number(),
   });
   return {
     lastEpoch: reader.number(),
     lastOwner: reader.name(),
-    migratedFrom: optionalName(),
-    claimedFrom: optionalName(),
+    migratedFrom: readOptionalName(),
+    claimedFrom: readOptionalName(),
     ranEpoch: reader.number(),
-    copyingMigration: optionalName(),
+    copyingMigration: readOptionalName(),
     images: reader.list(readImage),
     isSameRun: reader.flag(),
-    unreportedOn: optionalName(),
+    unreportedOn: readOptionalName(),
     revision: reader.number(),
   };
 }

@@ -58,7 +58,7 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
   const undeclaredImages = images.filter(
     (image) => image.drive !== null && !declared.topFiles.some((file) => imageOf(file) === image),
   );
-  const followed: DeclaredDiskImage[] = [];
+  const relocatedDisks: DeclaredDiskImage[] = [];
   for (const declaredFile of files) {
     const image = imageOf(declaredFile);
     if (image === undefined) {
@@ -68,10 +68,10 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
       if (possibleSuccessor !== undefined)
         return { type: 'unmatched', declaredFile, image: possibleSuccessor };
     } else if (!isAsDeclared(image, declaredFile, declared)) {
-      followed.push({ declaredFile, image });
+      relocatedDisks.push({ declaredFile, image });
     }
   }
-  return { type: 'known', followed };
+  return { type: 'known', followed: relocatedDisks };
 }
 
 function isAsDeclared(
@@ -104,6 +104,6 @@ function mayBeNewerVersionOf(
   history: VmHistory,
 ): boolean {
   if (revision >= history.revision) return false;
-  const isSharedTop = sharedFiles.includes(file) && topFiles.includes(file);
-  return image.movedAt > revision || (image.host !== null && isSharedTop);
+  const isSharedTopImage = sharedFiles.includes(file) && topFiles.includes(file);
+  return image.movedAt > revision || (image.host !== null && isSharedTopImage);
 }

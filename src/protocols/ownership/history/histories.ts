@@ -63,9 +63,9 @@ export class VmHistories {
   #lastRevision = 0;
   #totalImageChars = 0;
 
-  /** `isInUse` tells whether the VM has an owner or a definition. */
-  constructor(isInUse: (vm: string) => boolean, limits: HistoryLimits = HISTORY_LIMITS) {
-    this.#isVmInUse = isInUse;
+  /** `isVmInUse` tells whether the VM has an owner or a definition. */
+  constructor(isVmInUse: (vm: string) => boolean, limits: HistoryLimits = HISTORY_LIMITS) {
+    this.#isVmInUse = isVmInUse;
     this.#limits = limits;
   }
 
@@ -87,16 +87,16 @@ export class VmHistories {
       copyingMigration: null,
       isSameRun: before.isSameRun && by.type === 'migrated',
     });
-    if (hasCopiedDisks) this.awaitReport(vm, owner);
+    if (hasCopiedDisks) this.markImagesUnreported(vm, owner);
   }
 
   /** The recorded images may be outdated, until `host` reports the ones that the VM has there. */
-  awaitReport(vm: string, host: string): void {
-    this.#change(vm, { unreportedOn: host, revision: ++this.#lastRevision });
+  markImagesUnreported(vm: string, host: string): void {
+    this.#updateHistory(vm, { unreportedOn: host, revision: ++this.#lastRevision });
   }
 
   /** A forced recovery gave the VM a new epoch, without stopping it or taking it from a host. */
-  onRecovered({ vm, owner, epoch }: VmOwnership): void {
+  onForcedRecovery({ vm, owner, epoch }: VmOwnership): void {
     const before = this.get(vm) ?? EMPTY_HISTORY;
     const clearedFields = { migratedFrom: null, claimedFrom: null, copyingMigration: null };
     this.#historyByVm.set(vm, { ...before, ...clearedFields, lastEpoch: epoch, lastOwner: owner });
@@ -114,7 +114,7 @@ export class VmHistories {
    * Records that this migration copies disks: once it commits, the source's images are outdated.
    */
   recordDiskCopy(vm: string, migrationId: string): void {
-    this.#change(vm, { copyingMigration: migrationId });
+    this.#updateHistory(vm, { copyingMigration: migrationId });
   }
 
   /**
@@ -133,17 +133,23 @@ export class VmHistories {
     const size = this.#totalImageChars - imageCharsOf(history.images) + imageCharsOf(images);
     const { imageCharsPerVmMax, totalImageCharsMax } = this.#limits;
     if (imageCharsOf(images) > imageCharsPerVmMax || size > totalImageCharsMax) {
-      this.#change(vm, { ranEpoch: epoch, unreportedOn: host, revision });
+      this.#updateHistory(vm, { ranEpoch: epoch, unreportedOn: host, revision });
       return 'full';
     }
     this.#totalImageChars = size;
-    this.#change(vm, { ranEpoch: epoch, images, isSameRun: true, unreportedOn: null, revision });
+    this.#updateHistory(vm, {
+      ranEpoch: epoch,
+      images,
+      isSameRun: true,
+      unreportedOn: null,
+      revision,
+    });
     return null;
   }
 
   onHostStarted(host: string): void {
     for (const [vm, { claimedFrom }] of this.#historyByVm) {
-      if (claimedFrom === host) this.#change(vm, { claimedFrom: null });
+      if (claimedFrom === host) this.#updateHistory(vm, { claimedFrom: null });
     }
   }
 
@@ -174,15 +180,15 @@ export class VmHistories {
    * none.
    */
   read(reader: ByteReader): void {
-    const isAbsent = reader.isWhole;
-    this.#lastRevision = isAbsent ? 0 : reader.number();
-    this.#historyByVm = new Map(isAbsent ? [] : reader.list(() => readHistoryEntry(reader)));
+    const isSectionAbsent = reader.isWhole;
+    this.#lastRevision = isSectionAbsent ? 0 : reader.number();
+    this.#historyByVm = new Map(isSectionAbsent ? [] : reader.list(() => readHistoryEntry(reader)));
     this.#totalImageChars = 0;
     for (const { images } of this.#historyByVm.values())
       this.#totalImageChars += imageCharsOf(images);
   }
 
-  #change(vm: string, change: Partial<VmHistory>): void {
+  #updateHistory(vm: string, change: Partial<VmHistory>): void {
     const history = this.get(vm);
     if (history !== null) this.#historyByVm.set(vm, { ...history, ...change });
   }
@@ -202,7 +208,9 @@ function encodeHistoryCached(vm: string, history: VmHistory): Uint8Array {
 }
 
 function readHistoryEntry(reader: ByteReader): readonly [string, VmHistory] {
-  const [entry, bytes] = reader.withBytes(() => [reader.name(), readHistory(reader)] as const);
+  const [entry, bytes] = reader.readWithRawBytes(
+    () => [reader.name(), readHistory(reader)] as const,
+  );
   historyEncodingCache.set(entry[1], bytes);
   return entry;
 }

@@ -1,6 +1,6 @@
 /** Detects replicas that signed contradictory messages, and shares the proof with the others. */
 
-import { isEqual } from '../../../util/equal-bytes.ts';
+import { areBytesEqual } from '../../../util/equal-bytes.ts';
 import { signatureCheckOf } from '../certificate.ts';
 import { primaryOf } from '../primary.ts';
 import type { PbftState } from '../state.ts';
@@ -23,7 +23,8 @@ export function convictIfProven(
     nullDigest: state.nullDigest,
     isSignatureValid: ({ statement, signature }) =>
       !forged.some(
-        (each) => isEqual(each.signature, signature) && isEqual(each.statement, statement),
+        (each) =>
+          areBytesEqual(each.signature, signature) && areBytesEqual(each.statement, statement),
       ),
     ...state.validationParameters,
   };

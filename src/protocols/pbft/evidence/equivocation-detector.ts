@@ -42,10 +42,10 @@ export class EquivocationDetector {
     { viewChange: ViewChange; signed: SignedStatement }
   >();
 
-  constructor(domain: SigningDomain, members: number, horizon: number) {
+  constructor(domain: SigningDomain, members: number, retainedSequenceCount: number) {
     this.#domain = domain;
     this.#memberCount = members;
-    this.#retainedSequenceCount = horizon;
+    this.#retainedSequenceCount = retainedSequenceCount;
   }
 
   /**

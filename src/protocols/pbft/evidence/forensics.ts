@@ -36,19 +36,23 @@ export function findFaultyReplicas(
   );
 }
 
-/** The VIEW-CHANGEs in a later NEW-VIEW, and the votes in them that conflict with `committed`. */
+/**
+ * The VIEW-CHANGEs in a later NEW-VIEW, and the votes in them that conflict with `committedVote`.
+ */
 function incriminatingStatements(
   context: EvidenceContext,
-  committed: Vote,
+  committedVote: Vote,
   newView: SignedStatement,
 ): readonly SignatureCheck[] {
   const body = decodeStatement(context.domain, newView.statement)?.body;
-  if (body?.type !== 'newView' || body.view <= committed.view) return [];
+  if (body?.type !== 'newView' || body.view <= committedVote.view) return [];
   const viewChanges = decodeViewChanges(body.view, body.viewChanges, context) ?? [];
   return viewChanges.flatMap(({ member, signed, viewChange }) => [
     signatureCheckOf(member, signed),
     ...viewChange.prepared
-      .filter(({ vote }) => isContradiction(vote, committed))
-      .flatMap((rival) => certificateSignatureChecks(context, rival, 'prepare')),
+      .filter(({ vote }) => isContradiction(vote, committedVote))
+      .flatMap((conflictingCertificate) =>
+        certificateSignatureChecks(context, conflictingCertificate, 'prepare'),
+      ),
   ]);
 }

@@ -13,7 +13,7 @@ import { retryStateTransfer } from './transfer.ts';
 const CATCH_UP_SLOTS_MAX = 8;
 
 export function sendViewStatus(state: PbftState): void {
-  const lastRecipient = state.isListener ? state.members : state.hostCount;
+  const lastRecipient = state.isNonVoter ? state.members : state.hostCount;
   for (let to = 1; to <= lastRecipient; to += 1) if (to !== state.self) sendViewStatusTo(state, to);
   state.setTimer('status', state.timing.statusIntervalUs);
   const request = state.ownRequests.outstanding?.message ?? null;
@@ -71,7 +71,7 @@ export function missingBatchDigests(state: PbftState): readonly Digest[] {
  */
 export function workingView(state: PbftState): number | null {
   if (state.isCheckingRollback) return null;
-  if (state.isViewActive && !state.isListener) return state.view;
+  if (state.isViewActive && !state.isNonVoter) return state.view;
   const views = [...state.peerViewStatuses].flatMap(([member, { view, active }]) =>
     active && member <= state.members ? view : [],
   );
@@ -80,7 +80,7 @@ export function workingView(state: PbftState): number | null {
   );
 }
 
-export function answerFetch(
+export function answerFetchRequest(
   state: PbftState,
   from: MemberId,
   what: 'batch' | 'chunk',
@@ -97,7 +97,7 @@ export function answerFetch(
 export function onViewStatus(state: PbftState, from: MemberId, viewStatus: ViewStatus): void {
   const previousStatus = state.peerViewStatuses.get(from);
   state.peerViewStatuses.set(from, viewStatus);
-  if (state.isListener) return;
+  if (state.isNonVoter) return;
   if (from <= state.members) sendViewIfBehind(state, from, viewStatus);
   const { certificate, chunks } = state.stableCheckpoint;
   // The peer's stable checkpoint is older than ours, so send it our checkpoint's certificate. It

@@ -28,7 +28,7 @@ export function takeCheckpoint(state: PbftState, sequence: number): void {
   const chunks = chunksOf(bytes, state.limits.chunkBytes).map(state.digest);
   const vote = { view: 0, sequence, digest: rootDigestOf(state.digest, chunks) };
   state.unstableCheckpoints.set(sequence, { vote, state: bytes, chunks });
-  if (!state.isListener) broadcastStatement(state, { type: 'checkpoint', vote });
+  if (!state.isNonVoter) broadcastStatement(state, { type: 'checkpoint', vote });
 }
 
 export function onCheckpointVote(

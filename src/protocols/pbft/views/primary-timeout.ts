@@ -6,7 +6,7 @@ import type { PbftState } from '../state.ts';
 import { viewTimeoutUs } from './view-change.ts';
 
 export function updateRequestTimer(state: PbftState): void {
-  if (!state.isViewActive || state.isListener) return;
+  if (!state.isViewActive || state.isNonVoter) return;
   const { awaitedRequest } = state;
   const isUnchanged =
     awaitedRequest === null

@@ -79,10 +79,10 @@ function checkViewChangeQuorum(state: PbftState): void {
     state.viewWithTimer = state.view;
     state.setTimer('view', viewTimeoutUs(state));
   }
-  if (state.primary !== state.self || state.lastNewViewSent >= state.view) return;
+  if (state.primary !== state.self || state.viewOfLastSentNewView >= state.view) return;
   const currentViewChanges = all.filter(({ viewChange }) => viewChange.view === state.view);
   if (currentViewChanges.length < state.quorum) return;
-  state.lastNewViewSent = state.view;
+  state.viewOfLastSentNewView = state.view;
   const viewChanges: readonly SignedStatement[] = currentViewChanges.map(({ signed }) => signed);
   broadcastStatement(state, { type: 'newView', view: state.view, viewChanges });
 }

@@ -110,7 +110,8 @@ function problemWithoutClosedHosts(
  */
 function rescaleToMib(problem: PlacementModel): PlacementModel {
   const unitOf = (resource: number): number => (resource === 0 ? MIB : 1);
-  const scaled = (amounts: readonly number[]) => amounts.map((amount, at) => amount / unitOf(at));
+  const rescaleAmounts = (amounts: readonly number[]) =>
+    amounts.map((amount, at) => amount / unitOf(at));
   return {
     ...problem,
     resources: problem.resources.map((each, at) => ({
@@ -118,10 +119,10 @@ function rescaleToMib(problem: PlacementModel): PlacementModel {
       loadWeight: each.loadWeight * unitOf(at),
     })),
     hosts: problem.hosts.map(({ capacity, overloadThresholds }) => ({
-      capacity: scaled(capacity),
-      overloadThresholds: scaled(overloadThresholds),
+      capacity: rescaleAmounts(capacity),
+      overloadThresholds: rescaleAmounts(overloadThresholds),
     })),
-    vms: problem.vms.map((vm) => ({ ...vm, needs: scaled(vm.needs) })),
+    vms: problem.vms.map((vm) => ({ ...vm, needs: rescaleAmounts(vm.needs) })),
   };
 }
 

@@ -71,12 +71,12 @@ export function linearModel(problem: PlacementModel): string {
       constraints.push(`${wrapTerms([...stayTerms, '+ most'])} >= ${serviceVms.length}`);
   }
   costTerms.push(...formatTerms([[migrationCosts.perService, 'most']]));
-  const zones: string[] = [];
+  const usedZoneVariables: string[] = [];
   for (const [at, affinity] of affinities.entries())
-    constraints.push(...affinityConstraints(affinity, at, zones));
+    constraints.push(...affinityConstraints(affinity, at, usedZoneVariables));
   const binaryVariables = [
     ...all.flatMap((vm) => [...hosts.keys()].map((host) => assignmentVariable(vm, host))),
-    ...zones,
+    ...usedZoneVariables,
   ];
   return [
     ...[
@@ -96,7 +96,7 @@ export function linearModel(problem: PlacementModel): string {
 function affinityConstraints(
   affinity: AffinityConstraint,
   at: number,
-  zones: string[],
+  usedZoneVariables: string[],
 ): readonly string[] {
   const { members } = affinity;
   const hostsByZone = new Map<number, number[]>();
@@ -120,15 +120,15 @@ function affinityConstraints(
       }),
     );
   }
-  zones.push(...zoneVariables);
+  usedZoneVariables.push(...zoneVariables);
   if (affinity.type === 'spread') {
-    const least = Math.min(affinity.zonesMin, members.length);
+    const requiredZoneCount = Math.min(affinity.zonesMin, members.length);
     return [
       ...zoneEntries.map(
         ([zone, hosts]) =>
           `${wrapTerms([`z${at}_${zone}`, ...assignmentTerms(members, hosts, '-')])} <= 0`,
       ),
-      `${zoneVariables.join(' + ')} >= ${least}`,
+      `${zoneVariables.join(' + ')} >= ${requiredZoneCount}`,
     ];
   }
   return [

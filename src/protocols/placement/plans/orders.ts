@@ -220,9 +220,9 @@ export class MigrationOrderHandler {
     const heldMigration = this.#dependencies.heldMigrationOf(vm);
     if (heldMigration !== undefined) {
       // A plan must not cut over or cancel a migration that somebody else holds.
-      const mayBeOurs =
+      const mayBelongToPlan =
         hold !== undefined && heldMigration.to === to && heldMigration.predatesAgentStart;
-      return { type: mayBeOurs ? 'moving' : 'busy' };
+      return { type: mayBelongToPlan ? 'moving' : 'busy' };
     }
     const entry = this.#dependencies.ownershipOf(vm);
     const guest = this.#dependencies.guest(vm);

@@ -52,7 +52,7 @@ export class PlanDryRuns {
   readonly #phases = new Phases<Phase>('the checks of a plan', TRANSITIONS, 'new');
   readonly #goal: PlanGoal;
   readonly #cluster: Cluster;
-  #planned: PlannedSteps;
+  #plannedSteps: PlannedSteps;
   #hasTimedOut = false;
   readonly #pendingRouteKeys = new Set<string>();
   readonly #reportByRoute = new Map<string, CheckReport>();
@@ -62,12 +62,12 @@ export class PlanDryRuns {
   constructor(goal: PlanGoal, cluster: Cluster, planned: PlannedSteps) {
     this.#goal = goal;
     this.#cluster = cluster;
-    this.#planned = planned;
+    this.#plannedSteps = planned;
   }
 
   step(input: ChecksInput): readonly ChecksEffect[] {
     if (input.type === 'timeout') this.#hasTimedOut = true;
-    if (input.type === 'replanned') this.#planned = input.planned;
+    if (input.type === 'replanned') this.#plannedSteps = input.planned;
     if (input.type === 'begin' || input.type === 'replanned') this.#phases.enter('checking');
     if (!this.#phases.is('checking')) return [];
     if (input.type === 'report') {
@@ -76,7 +76,7 @@ export class PlanDryRuns {
     }
     const checks = this.#hasTimedOut ? null : this.#nextChecks();
     if (checks !== null) return checks;
-    if (this.#ruleOutRefused()) {
+    if (this.#ruleOutRefusedRoutes()) {
       this.#phases.enter('replanning');
       return [{ type: 'replan', cluster: this.#clusterWithCheckResults() }];
     }
@@ -86,7 +86,7 @@ export class PlanDryRuns {
 
   /** Null once every migration of the plan has its report. */
   #nextChecks(): readonly ChecksEffect[] | null {
-    const uncheckedRoutes = this.#planned.steps.filter(
+    const uncheckedRoutes = this.#plannedSteps.steps.filter(
       (route) =>
         supportsDryRun(this.#cluster, route) && !this.#reportByRoute.has(routeKeyOf(route)),
     );
@@ -103,10 +103,10 @@ export class PlanDryRuns {
   }
 
   /** Rules out the migrations of the plan that were refused. False if there are none. */
-  #ruleOutRefused(): boolean {
+  #ruleOutRefusedRoutes(): boolean {
     const diskBytesByHost = new Map<string, number>();
     let isChanged = false;
-    for (const route of this.#planned.steps) {
+    for (const route of this.#plannedSteps.steps) {
       const reason = this.#refusalReason(route, diskBytesByHost);
       if (reason === null) continue;
       const hosts = this.#refusedHostsByVm.get(route.vm) ?? new Map<string, string>();
@@ -123,7 +123,7 @@ export class PlanDryRuns {
     if (report === undefined) return null;
     if (report.type === 'refused') {
       const { message, hint } = report.problem;
-      if (this.#mayPass(route, report.problem)) return null;
+      if (this.#maySucceedDespiteProblem(route, report.problem)) return null;
       return hint === null ? message : `${message}. ${hint}`;
     }
     const { neededBytes = 0, roomBytes: availableBytes = 0 } = report.space ?? {};
@@ -137,8 +137,8 @@ export class PlanDryRuns {
   }
 
   /** Whether the migration may succeed although its check did not. */
-  #mayPass({ to }: MigrationRoute, { code }: PlacementProblem): boolean {
-    const freesCapacity = this.#planned.steps.some(({ from }) => from === to);
+  #maySucceedDespiteProblem({ to }: MigrationRoute, { code }: PlacementProblem): boolean {
+    const freesCapacity = this.#plannedSteps.steps.some(({ from }) => from === to);
     return (
       TRANSIENT_ERROR_CODES.has(code) ||
       code === 'ERR_DWCP_LIMIT' ||
@@ -149,7 +149,7 @@ export class PlanDryRuns {
   /** The cluster with what the checks have found. */
   #clusterWithCheckResults(): Cluster {
     const diskBytes = new Map<string, number>();
-    for (const route of this.#planned.steps) {
+    for (const route of this.#plannedSteps.steps) {
       const report = this.#reportByRoute.get(routeKeyOf(route));
       if (report?.type === 'passed') diskBytes.set(route.vm, report.diskBytes);
     }
@@ -165,7 +165,7 @@ export class PlanDryRuns {
   }
 
   #result(): PlannedSteps {
-    const { steps, stays } = this.#planned;
+    const { steps, stays } = this.#plannedSteps;
     const estimates = estimateTimetable(steps, this.#clusterWithCheckResults(), this.#goal);
     const plannedVms = new Set([...steps, ...stays].map(({ vm }) => vm));
     // Only an evacuation lists every VM that stays. Other plans just choose another VM, or none.
@@ -176,17 +176,17 @@ export class PlanDryRuns {
         return { vm, refusals, conflict: [DRY_RUN_RULE_NAME] };
       });
     return {
-      ...this.#planned,
+      ...this.#plannedSteps,
       steps: steps.map((step, at) => ({
         ...step,
         estimate: estimates[at],
-        ...this.#findings(step),
+        ...this.#dryRunFindings(step),
       })),
       stays: [...stays, ...skippedVms],
     };
   }
 
-  #findings(route: MigrationRoute): Pick<PlannedStep, 'problem' | 'warnings'> {
+  #dryRunFindings(route: MigrationRoute): Pick<PlannedStep, 'problem' | 'warnings'> {
     const report = this.#reportByRoute.get(routeKeyOf(route));
     if (report?.type === 'passed')
       return report.warnings?.length ? { warnings: report.warnings } : {};

@@ -20,7 +20,7 @@ export class PlanHolds {
     if (!this.#vmsCuttingOver.has(vm)) this.#idleHoldByVm.set(vm, hold);
   }
 
-  idle(vm: string): HeldMove | undefined {
+  idleHoldOf(vm: string): HeldMove | undefined {
     return this.#idleHoldByVm.get(vm);
   }
 

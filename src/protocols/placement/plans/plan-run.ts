@@ -101,10 +101,10 @@ const ADMISSION_ERROR_CODES: ReadonlySet<string> = new Set([
 
 export class PlanRun {
   /** For each VM, the hosts that have refused it since the plan began. */
-  readonly #refusingHosts = new Map<string, readonly string[]>();
+  readonly #refusingHostsByVm = new Map<string, readonly string[]>();
   #plan: Plan;
   #nowUs = 0;
-  readonly #silentSinceUs = new Map<string, number>();
+  readonly #unreachableSinceUs = new Map<string, number>();
   /** The last tick at which a migration was running or was given another destination. */
   #lastActiveUs: number | null = null;
   readonly #retryAtUs = new Map<string, number>();
@@ -116,7 +116,7 @@ export class PlanRun {
   constructor(plan: Plan) {
     assert(plan.state !== 'proposed', 'the plan was begun');
     this.#plan = plan;
-    this.#settle();
+    this.#endPlanIfFinished();
   }
 
   static begin(plan: Plan, operator: string): PlanRun {
@@ -131,7 +131,7 @@ export class PlanRun {
   get displayedPlan(): Plan {
     const plan = this.#plan;
     const migrations = plan.moves.map((migration) => {
-      const hold = migration.state === 'moving' ? this.#holds.idle(migration.vm) : undefined;
+      const hold = migration.state === 'moving' ? this.#holds.idleHoldOf(migration.vm) : undefined;
       return hold === undefined ? migration : { ...migration, hold };
     });
     return {
@@ -150,7 +150,7 @@ export class PlanRun {
     if (input.type === 'cutover' && awaitsCutover(this.#plan)) {
       this.#plan = { ...this.#plan, isCutOver: true };
     }
-    this.#settle();
+    this.#endPlanIfFinished();
     return orders;
   }
 
@@ -161,9 +161,9 @@ export class PlanRun {
       this.#plan.moves.some((migration) => this.#isDeferred(migration));
     if (this.#lastActiveUs === null || isActive) this.#lastActiveUs = nowUs;
     for (const migration of this.#plan.moves.filter(isMigrationUnfinished))
-      this.#observe(migration, cluster);
-    const demands = new DemandEstimator(cluster, this.#plan.goal.assumedBytesPerSec);
-    const traffic = new MigrationScheduler(demands);
+      this.#trackUnreachableHosts(migration, cluster);
+    const demandEstimator = new DemandEstimator(cluster, this.#plan.goal.assumedBytesPerSec);
+    const scheduler = new MigrationScheduler(demandEstimator);
     const startedKeys = new Set(
       [...this.#migrationsInState('moving'), ...this.#migrationsInState('moved')].map(
         sourceAndVmKeyOf,
@@ -178,39 +178,42 @@ export class PlanRun {
     );
     const running = this.#migrationsInState('moving').map((migration) => ({
       move: migration,
-      demand: demands.demandOf(migration),
+      demand: demandEstimator.demandOf(migration),
     }));
-    const isIdle = ({ vm }: MigrationRoute): boolean => this.#holds.idle(vm) !== undefined;
+    const isIdle = ({ vm }: MigrationRoute): boolean => this.#holds.idleHoldOf(vm) !== undefined;
     for (const route of otherMigrations)
-      if (heldMigrationBytes(cluster, route) === 0) traffic.add(demands.demandOf(route));
-    for (const { move: migration, demand } of running) if (!isIdle(migration)) traffic.add(demand);
+      if (heldMigrationBytes(cluster, route) === 0) scheduler.add(demandEstimator.demandOf(route));
+    for (const { move: migration, demand } of running)
+      if (!isIdle(migration)) scheduler.add(demand);
     const isCutOver = this.#plan.isCutOver === true && this.#plan.state === 'running';
     // Cutovers take turns on a link, as migrations do, so that each has its predicted downtime.
     for (const { move: migration, demand } of isCutOver ? running : []) {
-      if (isIdle(migration) && !traffic.admits(demand)) continue;
-      if (isIdle(migration)) traffic.add(demand);
+      if (isIdle(migration) && !scheduler.canAdmit(demand)) continue;
+      if (isIdle(migration)) scheduler.add(demand);
       this.#holds.release(migration.vm);
     }
-    let isQueued = false;
+    let hasQueuedMigration = false;
     for (const migration of this.#migrationsInState('waiting')) {
       if (this.#isDeferred(migration)) continue;
-      const demand = demands.demandOf(migration);
+      const demand = demandEstimator.demandOf(migration);
       const mustWait =
         this.#mustWait(migration) || otherMigrations.some(({ vm }) => vm === migration.vm);
-      if (mustWait || (!this.#isLost(migration.to) && !traffic.admits(demand))) isQueued = true;
-      else if (this.#tryBegin(migration, cluster)) {
+      if (mustWait || (!this.#hasDestinationTimedOut(migration.to) && !scheduler.canAdmit(demand)))
+        hasQueuedMigration = true;
+      else if (this.#tryStartMigration(migration, cluster)) {
         if (isCutOver) this.#holds.release(migration.vm);
-        traffic.add(demand);
+        scheduler.add(demand);
         running.push({ move: migration, demand });
       }
     }
-    this.#isCopying = isQueued || running.some(({ move: migration }) => !isIdle(migration));
+    this.#isCopying =
+      hasQueuedMigration || running.some(({ move: migration }) => !isIdle(migration));
     return running
-      .filter(({ move: migration }) => !this.#silentSinceUs.has(migration.from))
+      .filter(({ move: migration }) => !this.#unreachableSinceUs.has(migration.from))
       .map(({ move: migration, demand }) => {
         const { vm, from, to, retries = 0 } = migration;
-        const maxBandwidth = isIdle(migration) ? 0 : traffic.limit(demand);
-        const isWithdrawn = this.#isLost(to) && !isIdle(migration);
+        const maxBandwidth = isIdle(migration) ? 0 : scheduler.limit(demand);
+        const isWithdrawn = this.#hasDestinationTimedOut(to) && !isIdle(migration);
         const hold = this.#holds.orderFor(vm, this.#plan);
         return { vm, from, to, retries, maxBandwidth, isWithdrawn, ...hold };
       });
@@ -221,23 +224,28 @@ export class PlanRun {
   }
 
   /** Tracks unreachable hosts, and ends a migration whose source will never report. */
-  #observe({ vm, from, to, state }: PlannedMove, cluster: Cluster): void {
+  #trackUnreachableHosts({ vm, from, to, state }: PlannedMove, cluster: Cluster): void {
     for (const host of [from, to]) {
-      if (findHostFacts(cluster, host) !== undefined) this.#silentSinceUs.delete(host);
-      else if (!this.#silentSinceUs.has(host)) this.#silentSinceUs.set(host, this.#nowUs);
+      if (findHostFacts(cluster, host) !== undefined) this.#unreachableSinceUs.delete(host);
+      else if (!this.#unreachableSinceUs.has(host)) this.#unreachableSinceUs.set(host, this.#nowUs);
     }
-    if (state === 'moving' && !this.#silentSinceUs.has(from)) return;
+    if (state === 'moving' && !this.#unreachableSinceUs.has(from)) return;
     const host = hostOfVm(cluster, vm)?.name ?? from;
     const isOwner = cluster.ownerOf === undefined || cluster.ownerOf(vm) === host;
     if (host !== from && isOwner) {
-      if (state === 'waiting') return this.#change(vm, { state: 'moved', to: host, problem: null });
+      if (state === 'waiting')
+        return this.#updateMigration(vm, { state: 'moved', to: host, problem: null });
       // Only the source knows whether the VM arrived unchanged, so it gets time to return.
-      if (this.#silenceUs(from) < SOURCE_RESULT_TIMEOUT_US) return;
-      return this.#change(vm, { state: 'moved', to: host, problem: unverifiedProblem(vm, from) });
+      if (this.#unreachableForUs(from) < SOURCE_RESULT_TIMEOUT_US) return;
+      return this.#updateMigration(vm, {
+        state: 'moved',
+        to: host,
+        problem: unverifiedProblem(vm, from),
+      });
     }
     // A held migration outlasts its agent, so its source has until the cutover to return.
-    const isHeld = awaitsCutover(this.#plan) && this.#holds.idle(vm) !== undefined;
-    if (isHeld || this.#silenceUs(from) < SOURCE_SILENCE_TIMEOUT_US) return;
+    const isHeld = awaitsCutover(this.#plan) && this.#holds.idleHoldOf(vm) !== undefined;
+    if (isHeld || this.#unreachableForUs(from) < SOURCE_SILENCE_TIMEOUT_US) return;
     this.#fail(
       vm,
       'ERR_DWCP_PEER_UNREACHABLE',
@@ -246,31 +254,35 @@ export class PlanRun {
   }
 
   #mustWait({ vm, from, to }: PlannedMove): boolean {
-    if (this.#silentSinceUs.has(from) || this.#nowUs < (this.#retryAtUs.get(vm) ?? 0)) return true;
-    return this.#silentSinceUs.has(to) && !this.#isLost(to);
+    if (this.#unreachableSinceUs.has(from) || this.#nowUs < (this.#retryAtUs.get(vm) ?? 0))
+      return true;
+    return this.#unreachableSinceUs.has(to) && !this.#hasDestinationTimedOut(to);
   }
 
   /**
    * Starts the migration if it is legal now. Otherwise it waits while other migrations may still
    * make it legal, and then gets another destination or fails.
    */
-  #tryBegin({ vm, from, to, problem: lastProblem }: PlannedMove, cluster: Cluster): boolean {
+  #tryStartMigration(
+    { vm, from, to, problem: lastProblem }: PlannedMove,
+    cluster: Cluster,
+  ): boolean {
     if (awaitsCutover(this.#plan) && findHostFacts(cluster, from)?.canHold !== true) {
       const problem = deferredProblem(
         `"${from}" runs a release before 0.2.0, which cannot hold a migration; upgrade dwcp there`,
       );
-      this.#change(vm, { problem });
+      this.#updateMigration(vm, { problem });
       return false;
     }
     const check = new PlanStepChecker(this.#plan, cluster);
-    const refusingHosts = this.#refusingHosts.get(vm) ?? [];
+    const refusingHosts = this.#refusingHostsByVm.get(vm) ?? [];
     const isStuck = this.#nowUs - (this.#lastActiveUs ?? 0) >= RETRY_DELAY_US;
     if (refusingHosts.includes(to)) {
       const next = check.alternativeHost(vm, refusingHosts);
       // The source's last report may still show the VM in the migration that was refused.
       const isBusy = hostOfVm(cluster, vm)?.vms.some(({ name, held }) => name === vm && held);
       if (next === undefined && isBusy && !isStuck) return false;
-      this.#change(
+      this.#updateMigration(
         vm,
         next === undefined
           ? { state: 'failed' }
@@ -285,10 +297,10 @@ export class PlanRun {
     const refusal = check.refusal(vm, to);
     if (refusal === null) {
       this.#lastActiveUs = this.#nowUs;
-      this.#change(vm, { state: 'moving', problem: null });
+      this.#updateMigration(vm, { state: 'moving', problem: null });
       return true;
     }
-    if (!isStuck && !this.#isLost(to)) return false;
+    if (!isStuck && !this.#hasDestinationTimedOut(to)) return false;
     const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
     // Only an evacuation may switch to another destination. Other plans chose `to` on purpose.
     const alternativeHost =
@@ -296,7 +308,7 @@ export class PlanRun {
     if (alternativeHost !== undefined) {
       this.#lastActiveUs = this.#nowUs;
       const problem = { code: 'ERR_DWCP_PLACEMENT', message, hint: null };
-      this.#change(vm, { to: alternativeHost, problem, estimate: undefined });
+      this.#updateMigration(vm, { to: alternativeHost, problem, estimate: undefined });
     } else if (isStuck && hostOfVm(cluster, vm) === undefined) {
       this.#fail(vm, 'ERR_DWCP_GUEST_UNKNOWN', `"${vm}" is not on "${from}" any more`);
     } else if (isStuck) this.#fail(vm, 'ERR_DWCP_PLACEMENT', message);
@@ -311,40 +323,41 @@ export class PlanRun {
     this.#holds.forget(vm);
     if (report.type === 'moved') {
       const { problem = null, warnings } = report;
-      return this.#change(vm, {
+      return this.#updateMigration(vm, {
         state: 'moved',
         problem,
         ...((warnings || migration.warnings) && { warnings }),
       });
     }
-    if (report.type === 'busy' || wasCancelled) return this.#change(vm, { state: 'waiting' });
+    if (report.type === 'busy' || wasCancelled)
+      return this.#updateMigration(vm, { state: 'waiting' });
     const { problem } = report;
     const retries = (migration.retries ?? 0) + 1;
     if (isHoldRefusal(problem)) {
-      return this.#change(vm, {
+      return this.#updateMigration(vm, {
         state: 'waiting',
         problem: deferredProblem(problem.message),
         retries,
       });
     }
     if (ADMISSION_ERROR_CODES.has(problem.code) && this.#plan.goal.type === 'evacuate') {
-      this.#refusingHosts.set(vm, [...(this.#refusingHosts.get(vm) ?? []), migration.to]);
-      return this.#change(vm, { state: 'waiting', problem, retries });
+      this.#refusingHostsByVm.set(vm, [...(this.#refusingHostsByVm.get(vm) ?? []), migration.to]);
+      return this.#updateMigration(vm, { state: 'waiting', problem, retries });
     }
     const shouldRetry = TRANSIENT_ERROR_CODES.has(problem.code) && retries <= MIGRATION_RETRIES_MAX;
     this.#retryAtUs.set(vm, this.#nowUs + retries * RETRY_DELAY_US);
-    this.#change(
+    this.#updateMigration(
       vm,
       shouldRetry ? { state: 'waiting', problem, retries } : { state: 'failed', problem },
     );
   }
 
-  #silenceUs(host: string): number {
-    return this.#nowUs - (this.#silentSinceUs.get(host) ?? this.#nowUs);
+  #unreachableForUs(host: string): number {
+    return this.#nowUs - (this.#unreachableSinceUs.get(host) ?? this.#nowUs);
   }
 
-  #isLost(destination: string): boolean {
-    return this.#silenceUs(destination) >= DESTINATION_SILENCE_TIMEOUT_US;
+  #hasDestinationTimedOut(destination: string): boolean {
+    return this.#unreachableForUs(destination) >= DESTINATION_SILENCE_TIMEOUT_US;
   }
 
   #migrationsInState(wantedState: PlannedMove['state']): readonly PlannedMove[] {
@@ -353,20 +366,20 @@ export class PlanRun {
 
   #fail(vm: string, code: string, message: string): void {
     const hint = 'The cluster has changed since the plan was made. Make a new plan.';
-    this.#change(vm, { state: 'failed', problem: { code, message, hint } });
+    this.#updateMigration(vm, { state: 'failed', problem: { code, message, hint } });
   }
 
-  #change(vm: string, change: Partial<PlannedMove>): void {
+  #updateMigration(vm: string, change: Partial<PlannedMove>): void {
     const migrations = this.#plan.moves.map((migration) =>
       migration.vm === vm ? updatedMigration(migration, change) : migration,
     );
     this.#plan = { ...this.#plan, moves: migrations };
   }
 
-  #settle(): void {
+  #endPlanIfFinished(): void {
     if (this.#plan.state === 'stopping') {
       for (const { vm } of this.#migrationsInState('waiting'))
-        this.#change(vm, { state: 'stopped' });
+        this.#updateMigration(vm, { state: 'stopped' });
     }
     const isOver = this.#plan.state !== 'ended' && !this.#plan.moves.some(isMigrationUnfinished);
     if (isOver) this.#plan = withPlanState(this.#plan, 'ended');

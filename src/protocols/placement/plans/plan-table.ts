@@ -47,10 +47,10 @@ export class PlanTable {
   running(): readonly RunningPlan[] {
     const unfinishedPlans = this.list().filter(({ state }) => state !== 'ended');
     return unfinishedPlans.map(({ id, goal, moves: migrations }) => {
-      const leaving = goal.type === 'evacuate' ? [goal.subject] : [];
+      const evacuatedHosts = goal.type === 'evacuate' ? [goal.subject] : [];
       return {
         id,
-        leaving,
+        leaving: evacuatedHosts,
         into: [...new Set(migrations.filter(isMigrationUnfinished).map(({ to }) => to))],
       };
     });
@@ -136,7 +136,7 @@ export class PlanTable {
   }
 
   /** Cuts over the plans whose time has come. */
-  onWallClock(wallMs: number): void {
+  cutOverDuePlans(wallMs: number): void {
     for (const run of this.#runs.values()) {
       if (wallMs >= (run.plan.goal.cutoverAt ?? Number.POSITIVE_INFINITY))
         run.step({ type: 'cutover' });

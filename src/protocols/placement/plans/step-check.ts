@@ -28,9 +28,9 @@ export class PlanStepChecker {
     // show them yet.
     this.#cluster = clusterAfterMigrations(migrationsInState('moved'), cluster);
     this.#checkerWithoutRunning = new PlacementChecker(this.#cluster, options);
-    const underWay = [...migrationsInProgress(cluster), ...migrationsInState('moving')];
+    const runningMigrations = [...migrationsInProgress(cluster), ...migrationsInState('moving')];
     this.#checkerWithRunning = new PlacementChecker(
-      clusterAfterMigrations(underWay, this.#cluster),
+      clusterAfterMigrations(runningMigrations, this.#cluster),
       options,
     );
   }
@@ -44,12 +44,13 @@ export class PlanStepChecker {
   }
 
   /** The best host that may take `vm` now. */
-  alternativeHost(vm: string, avoided: readonly string[]): string | undefined {
+  alternativeHost(vm: string, excludedHosts: readonly string[]): string | undefined {
     const index = this.#checkerWithRunning.vm(vm);
     const hosts =
       index === undefined ? [] : rankHosts(index, this.#checkerWithRunning, this.#cluster);
     return hosts.find(
-      ({ host, isThere }) => !isThere && !avoided.includes(host) && this.refusal(vm, host) === null,
+      ({ host, isThere }) =>
+        !isThere && !excludedHosts.includes(host) && this.refusal(vm, host) === null,
     )?.host;
   }
 

@@ -51,16 +51,18 @@ export class DemandEstimator {
   demandOf(route: MigrationRoute): BandwidthDemand {
     const { vm, from, to } = route;
     const { priority, maxDowntimeMs } = this.#rules.get(vm) ?? NO_RULES;
-    const { filledBytes, codecGain, dirtyBytesPerSec, hotBytes, fixedMs } = this.#profile(route);
+    const { filledBytes, codecGain, dirtyBytesPerSec, hotBytes, fixedMs } =
+      this.#guestProfileOf(route);
     const diskBytes = this.#hosts.get(from)?.vms.find(({ name }) => name === vm)?.diskBytes ?? 0;
-    const uplink = this.#hosts.get(from)?.uplinkBytesPerSec || Number.POSITIVE_INFINITY;
+    const hostUplinkBytesPerSec =
+      this.#hosts.get(from)?.uplinkBytesPerSec || Number.POSITIVE_INFINITY;
     return {
       vm,
       from,
       to,
       weight: PRIORITY_WEIGHTS[priority],
-      link: this.#link(from, to),
-      uplinkBytesPerSec: uplink * MIGRATION_UPLINK_FRACTION,
+      link: this.#linkRateBetween(from, to),
+      uplinkBytesPerSec: hostUplinkBytesPerSec * MIGRATION_UPLINK_FRACTION,
       floorBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
       durationMs: (bytesPerSec) => {
         const copyingMs = estimateMigrationMs({
@@ -79,16 +81,22 @@ export class DemandEstimator {
     return this.#hosts.get(host)?.movesMax || Number.POSITIVE_INFINITY;
   }
 
-  #link(from: string, to: string): LinkRate | null {
+  #linkRateBetween(from: string, to: string): LinkRate | null {
     const knownLink = this.#hosts.get(from)?.links.find(({ peer }) => peer === to) ?? null;
-    const assumed = this.#assumedBytesPerSec;
+    const assumedBytesPerSec = this.#assumedBytesPerSec;
     const isRateUnmeasured =
-      knownLink === null || (knownLink.basis === 'limit' && assumed < knownLink.bytesPerSec);
-    if (assumed === 0 || !isRateUnmeasured) return knownLink;
-    return { peer: to, bytesPerSec: assumed, lowBytesPerSec: assumed, basis: 'assumed' };
+      knownLink === null ||
+      (knownLink.basis === 'limit' && assumedBytesPerSec < knownLink.bytesPerSec);
+    if (assumedBytesPerSec === 0 || !isRateUnmeasured) return knownLink;
+    return {
+      peer: to,
+      bytesPerSec: assumedBytesPerSec,
+      lowBytesPerSec: assumedBytesPerSec,
+      basis: 'assumed',
+    };
   }
 
-  #profile({ vm, from, to }: MigrationRoute): GuestProfile {
+  #guestProfileOf({ vm, from, to }: MigrationRoute): GuestProfile {
     const host = this.#hosts.get(from);
     const facts = host?.vms.find(({ name }) => name === vm);
     const memoryBytes = facts?.memoryBytes ?? 0;

@@ -32,13 +32,13 @@ export function estimateTimetable(
   cluster: Cluster,
   { withinMs, assumedBytesPerSec }: PlanGoal,
 ): readonly MoveEstimate[] {
-  const demands = new DemandEstimator(cluster, assumedBytesPerSec);
+  const demandEstimator = new DemandEstimator(cluster, assumedBytesPerSec);
   const runningMigrations = migrationsInProgress(cluster).filter(
     (route) => heldMigrationBytes(cluster, route) === 0,
   );
-  const all = [...runningMigrations, ...routes].map((route) => demands.demandOf(route));
-  const pessimisticSchedule = simulateSchedule(all.map(withLowLinkRate), demands);
-  const estimates = simulateSchedule(all, demands).map(
+  const all = [...runningMigrations, ...routes].map((route) => demandEstimator.demandOf(route));
+  const pessimisticSchedule = simulateSchedule(all.map(withLowLinkRate), demandEstimator);
+  const estimates = simulateSchedule(all, demandEstimator).map(
     ({ demand, startMs, endMs }, at): MoveEstimate => {
       const latestEndMs = Math.max(endMs, pessimisticSchedule[at]?.endMs ?? NEVER);
       const hasUplink = Number.isFinite(demand.uplinkBytesPerSec);
@@ -56,9 +56,9 @@ export function estimateTimetable(
 
 function simulateSchedule(
   all: readonly BandwidthDemand[],
-  demands: DemandEstimator,
+  demandEstimator: DemandEstimator,
 ): readonly ScheduledMigration[] {
-  const slots = all.map(
+  const scheduledMigrations = all.map(
     (demand): ScheduledMigration => ({
       demand,
       startMs: NEVER,
@@ -66,26 +66,29 @@ function simulateSchedule(
       remainingFraction: 1,
     }),
   );
-  const traffic = new MigrationScheduler(demands);
+  const scheduler = new MigrationScheduler(demandEstimator);
   for (let nowMs = 0; ; ) {
-    for (const slot of slots) {
-      if (slot.startMs !== NEVER || !traffic.admits(slot.demand)) continue;
+    for (const slot of scheduledMigrations) {
+      if (slot.startMs !== NEVER || !scheduler.canAdmit(slot.demand)) continue;
       slot.startMs = nowMs;
-      traffic.add(slot.demand);
+      scheduler.add(slot.demand);
     }
-    const running = slots
+    const running = scheduledMigrations
       .filter(({ startMs, endMs }) => startMs !== NEVER && endMs === NEVER)
-      .map((slot) => ({ slot, wholeMs: totalDurationMs(slot.demand, traffic.rate(slot.demand)) }));
+      .map((slot) => ({
+        slot,
+        wholeMs: totalDurationMs(slot.demand, scheduler.rate(slot.demand)),
+      }));
     const stepMs = Math.min(
       ...running.map(({ slot, wholeMs: totalMs }) => slot.remainingFraction * totalMs),
     );
-    if (!Number.isFinite(stepMs)) return slots;
+    if (!Number.isFinite(stepMs)) return scheduledMigrations;
     nowMs += stepMs;
     for (const { slot, wholeMs: totalMs } of running) {
       if (slot.remainingFraction * totalMs > stepMs) slot.remainingFraction -= stepMs / totalMs;
       else {
         slot.endMs = nowMs;
-        traffic.remove(slot.demand);
+        scheduler.remove(slot.demand);
       }
     }
   }

@@ -9,11 +9,11 @@ import { type BandwidthDemand, type DemandEstimator, uncontendedBytesPerSec } fr
 import { fairShares, type ShareRequest, sum } from './fair-shares.ts';
 
 export class MigrationScheduler {
-  readonly #demands: DemandEstimator;
+  readonly #demandEstimator: DemandEstimator;
   #runningDemands: readonly BandwidthDemand[] = [];
 
-  constructor(demands: DemandEstimator) {
-    this.#demands = demands;
+  constructor(demandEstimator: DemandEstimator) {
+    this.#demandEstimator = demandEstimator;
   }
 
   add(demand: BandwidthDemand): void {
@@ -24,11 +24,11 @@ export class MigrationScheduler {
     this.#runningDemands = this.#runningDemands.filter((each) => each !== demand);
   }
 
-  admits(demand: BandwidthDemand): boolean {
+  canAdmit(demand: BandwidthDemand): boolean {
     const { from, to, uplinkBytesPerSec } = demand;
     const sameSourceDemands = this.#runningFrom(from);
-    if (sameSourceDemands.some((rival) => rival.to === to)) return false;
-    if (this.#isBusy(from) || this.#isBusy(to)) return false;
+    if (sameSourceDemands.some((otherDemand) => otherDemand.to === to)) return false;
+    if (this.#isAtMigrationLimit(from) || this.#isAtMigrationLimit(to)) return false;
     const isUplinkSaturated =
       sum(sameSourceDemands.map(({ link }) => link?.bytesPerSec ?? 0)) >= uplinkBytesPerSec;
     const floors = [...sameSourceDemands, demand].map((each) => shareRequestOf(each).floor);
@@ -59,9 +59,9 @@ export class MigrationScheduler {
     return this.#runningDemands.filter(({ from }) => from === host);
   }
 
-  #isBusy(host: string): boolean {
+  #isAtMigrationLimit(host: string): boolean {
     const migrations = this.#runningDemands.filter(({ from, to }) => from === host || to === host);
-    return migrations.length >= this.#demands.migrationsMax(host);
+    return migrations.length >= this.#demandEstimator.migrationsMax(host);
   }
 }
 

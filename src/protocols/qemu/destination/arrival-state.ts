@@ -23,9 +23,9 @@ export class ArrivalState {
   readonly returnPath: ReturnPathFilter = new ReturnPathFilter();
   /**
    * QEMU reports a finished load twice, and both are awaited: by a message on the migration return
-   * path (`hasReportedLoaded`), and by a QMP event (`hasCompletedEvent`).
+   * path (`hasReturnPathLoadReport`), and by a QMP event (`hasCompletedEvent`).
    */
-  hasReportedLoaded = false;
+  hasReturnPathLoadReport = false;
   hasCompletedEvent = false;
   /**
    * The progress of the `load` request. It is `revoking` until the source can no longer write to
@@ -57,14 +57,14 @@ export class ArrivalState {
   }
 
   get isWhole(): boolean {
-    return this.hasReportedLoaded && this.hasCompletedEvent;
+    return this.hasReturnPathLoadReport && this.hasCompletedEvent;
   }
 
   get isOver(): boolean {
     return this.phase.is('closing', 'closed');
   }
 
-  get isLoadOpen(): boolean {
+  get isLoadRequestPending(): boolean {
     return this.loadProgress === 'revoking' || this.loadProgress === 'waiting';
   }
 
@@ -103,17 +103,17 @@ export class ArrivalState {
 
   /** Reports a failure, as the result of the pending `load` if there is one. */
   report(failure: ArrivalFailure): void {
-    if (this.isLoadOpen) this.answerLoad(failure);
+    if (this.isLoadRequestPending) this.answerLoad(failure);
     else this.emit({ type: 'reportFailure', failure });
   }
 
   /**
    * Fails the migration. Call it only when no QEMU here runs the VM or can still start it. Once
    * this host owns the VM and was asked to resume it, the caller no longer cleans up, so the RAM is
-   * freed here, unless QEMU is still loading from the stream (`stillLoads`).
+   * freed here, unless QEMU is still loading from the stream (`isQemuStillLoading`).
    */
-  giveUp(failure: ArrivalFailure, stillLoads = false): void {
-    const isFinal = this.isResumeRequested && !stillLoads;
+  giveUp(failure: ArrivalFailure, isQemuStillLoading = false): void {
+    const isFinal = this.isResumeRequested && !isQemuStillLoading;
     this.phase.enter('failed');
     this.hasGivenUp = true;
     this.answerResume(failure);

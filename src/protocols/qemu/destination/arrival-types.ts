@@ -55,7 +55,7 @@ export type ArrivalEnding = 'arrivePaused' | 'suspend' | 'discard' | 'detach';
 export type ArrivalFailure = DwcpError | string;
 
 /**
- * In these inputs, `isRepeatable` is true if a replacement QEMU could still get the whole VM.
+ * In these inputs, `canFeedReplacement` is true if a replacement QEMU could still get the whole VM.
  */
 export type ArrivalInput =
   | Exclude<ProcessInput<ArrivalTag>, { readonly type: 'exited' }>
@@ -65,7 +65,7 @@ export type ArrivalInput =
   | {
       readonly type: 'streamEnded';
       readonly event: Extract<ByteReceiveEvent, { readonly type: 'closed' | 'failed' }>;
-      readonly isRepeatable: boolean;
+      readonly canFeedReplacement: boolean;
     }
   /**
    * `droppedStream`: the socket that delivers the migration stream to QEMU closed, but QEMU may
@@ -73,14 +73,14 @@ export type ArrivalInput =
    */
   | {
       readonly type: 'exited' | 'droppedStream';
-      readonly isRepeatable: boolean;
+      readonly canFeedReplacement: boolean;
       /** Part of QEMU's stream was lost with it. Default false. */
       readonly hasStreamBegun?: boolean;
     }
   | {
       readonly type: 'relaunched';
       readonly outcome: Outcome<unknown>;
-      readonly isRepeatable: boolean;
+      readonly canFeedReplacement: boolean;
     }
   | { readonly type: 'reconnected' | 'revoked' | 'settled'; readonly outcome: Outcome<unknown> };
 

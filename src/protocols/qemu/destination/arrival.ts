@@ -57,7 +57,7 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
     case 'end':
       return endArrival(state, input.how);
     case 'relaunched':
-      return onRelaunched(state, input.outcome, input.isRepeatable);
+      return onRelaunched(state, input.outcome, input.canFeedReplacement);
     case 'reconnected':
       return onReconnected(state, input.outcome);
   }
@@ -100,21 +100,23 @@ function onReturnPathBytes(state: ArrivalState, bytes: Uint8Array): void {
   if (step.bytesToForward.byteLength > 0)
     state.emit({ type: 'sendReturn', bytes: step.bytesToForward });
   if (step.failureStatus !== null) return handleFailure(state, `ended with ${step.failureStatus}`);
-  state.hasReportedLoaded = step.isVmLoaded;
+  state.hasReturnPathLoadReport = step.isVmLoaded;
   advanceIfLoaded(state);
 }
 
 function onStreamEnded(
   state: ArrivalState,
-  { event, isRepeatable }: ArrivalInput & { readonly type: 'streamEnded' },
+  { event, canFeedReplacement }: ArrivalInput & { readonly type: 'streamEnded' },
 ): void {
   const error = event.type === 'failed' ? event.error : null;
   if (error?.code === 'ERR_DWCP_PEER_UNREACHABLE') return handleFailure(state, error);
   // Treat the end of the stream as QEMU's death and start a replacement, because a dying QEMU
   // closes its stream before its exit is noticed.
-  if (state.options.isDirect && mayReplaceQemu(state, isRepeatable)) return replaceQemu(state);
+  if (state.options.isDirect && mayReplaceQemu(state, canFeedReplacement))
+    return replaceQemu(state);
   if (error !== null) return handleFailure(state, `failed (${error.message})`);
-  if (!state.hasReportedLoaded) handleFailure(state, 'closed the stream before the VM was loaded');
+  if (!state.hasReturnPathLoadReport)
+    handleFailure(state, 'closed the stream before the VM was loaded');
 }
 
 function onQmpEvent(state: ArrivalState, { name, data }: QmpEvent): void {
@@ -152,12 +154,12 @@ function onQemuDied(
   state: ArrivalState,
   {
     type,
-    isRepeatable,
+    canFeedReplacement,
     hasStreamBegun,
   }: ArrivalInput & { readonly type: 'exited' | 'droppedStream' },
 ): void {
   if (state.phase.is('replacing', 'killing', 'failed')) return;
-  if (mayReplaceQemu(state, isRepeatable))
+  if (mayReplaceQemu(state, canFeedReplacement))
     return hasStreamBegun ? askToStartOver(state) : replaceQemu(state);
   if (type === 'exited' && !state.phase.is('postcopy'))
     state.giveUp(state.earlyFailure ?? QEMU_GONE_TEXT);
@@ -175,7 +177,7 @@ function handleFailure(state: ArrivalState, failure: ArrivalFailure): void {
 
 function endArrival(state: ArrivalState, ending: ArrivalEnding): void {
   if (ending === 'arrivePaused') state.emit({ type: 'keepDigests' });
-  if (ending === 'discard' && state.isLoadOpen) {
+  if (ending === 'discard' && state.isLoadRequestPending) {
     state.answerLoad(
       new DwcpError(
         'ERR_DWCP_CANCELLED',

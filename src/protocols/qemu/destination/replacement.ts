@@ -15,9 +15,9 @@ const QEMU_REPLACEMENTS_MAX = { onNewRam: 3, onKeptRam: 16 };
  * Whether a dead QEMU can be replaced. Device state is sent only once, so none of it may have gone
  * to that QEMU.
  */
-export function mayReplaceQemu(state: ArrivalState, isRepeatable: boolean): boolean {
+export function mayReplaceQemu(state: ArrivalState, canFeedReplacement: boolean): boolean {
   const { isDirect, ramOutlivesQemu } = state.options;
-  if (!state.phase.is('starting', 'receiving', 'replacing') || !isRepeatable) return false;
+  if (!state.phase.is('starting', 'receiving', 'replacing') || !canFeedReplacement) return false;
   // When dwcp copies the RAM itself (`isDirect`), QEMU can be replaced only until it is asked to
   // load the VM. By then the source has sent the device state, even if it has not arrived yet.
   return !isDirect || (ramOutlivesQemu && state.loadProgress === 'unasked');
@@ -48,12 +48,12 @@ function relaunch(state: ArrivalState, lastFailure: ArrivalFailure): void {
 export function onRelaunched(
   state: ArrivalState,
   outcome: Outcome<unknown>,
-  isRepeatable: boolean,
+  canFeedReplacement: boolean,
 ): void {
   if (state.phase.is('closing')) return finishClosing(state);
   if (!outcome.ok) return relaunchOrGiveUp(state, outcome.error);
   // Device state that the source sent during the restart went to the dead QEMU and is lost.
-  if (!mayReplaceQemu(state, isRepeatable)) return state.giveUp(QEMU_GONE_TEXT);
+  if (!mayReplaceQemu(state, canFeedReplacement)) return state.giveUp(QEMU_GONE_TEXT);
   state.returnPath.onQemuReplaced();
   state.emit({ type: 'reconnect' });
 }

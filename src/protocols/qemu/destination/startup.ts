@@ -87,10 +87,10 @@ export class DestinationQemuStartup implements Machine<StartupInput, StartupEffe
     if (this.#failure !== null)
       return this.#enterPhase('failed', { type: 'failed', error: this.#failure });
     if (input.type === 'answer') {
-      return input.outcome.ok ? this.#onReply() : this.#onRefused(input.outcome.error);
+      return input.outcome.ok ? this.#onReply() : this.#onStepFailed(input.outcome.error);
     }
     const { outcome } = input;
-    return outcome.ok ? this.#onLaunched(outcome.value) : this.#onRefused(outcome.error);
+    return outcome.ok ? this.#onLaunched(outcome.value) : this.#onStepFailed(outcome.error);
   }
 
   #start(): readonly StartupEffect[] {
@@ -106,7 +106,7 @@ export class DestinationQemuStartup implements Machine<StartupInput, StartupEffe
     if (path.kind === 'direct' && !launched.hasSharedRam) {
       const what =
         'the interrupted migration cannot continue: it was writing pages directly into the RAM of the destination QEMU, but that QEMU was restarted without shared memory (memory-backend-file with share=on)';
-      return this.#onRefused(
+      return this.#onStepFailed(
         new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
           hint: 'Check the log of the agent on the destination, then migrate again.',
         }),
@@ -127,25 +127,28 @@ export class DestinationQemuStartup implements Machine<StartupInput, StartupEffe
       case 'listening':
         return this.#enterPhase('connectingNetworks', { type: 'connectNetworks' });
       default:
-        return this.#enterPhase('waiting', { type: 'waiting', path: this.#launchedQemu().path });
+        return this.#enterPhase('waiting', {
+          type: 'waiting',
+          path: this.#requireIncomingEndpoint().path,
+        });
     }
   }
 
   #listen(): readonly StartupEffect[] {
-    const { path, uri } = this.#launchedQemu();
+    const { path, uri } = this.#requireIncomingEndpoint();
     const shouldSurviveBrokenStream = path.kind === 'direct' && this.#phase.is('configuring');
     const args = shouldSurviveBrokenStream ? { uri, 'exit-on-error': false } : { uri };
     const effect = { type: 'execute', command: 'migrate-incoming', args } as const;
     return this.#enterPhase(shouldSurviveBrokenStream ? 'listeningToOutlive' : 'listening', effect);
   }
 
-  #onRefused(error: DwcpError): readonly StartupEffect[] {
+  #onStepFailed(error: DwcpError): readonly StartupEffect[] {
     if (this.#phase.is('listeningToOutlive')) return this.#listen();
     this.#failure = error;
     return this.#enterPhase('cleaningUp', { type: 'killAll' });
   }
 
-  #launchedQemu(): { readonly path: DestinationPath; readonly uri: string } {
+  #requireIncomingEndpoint(): { readonly path: DestinationPath; readonly uri: string } {
     assert(this.#incomingEndpoint !== null, 'the destination QEMU was launched');
     return this.#incomingEndpoint;
   }

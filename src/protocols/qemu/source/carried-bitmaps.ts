@@ -41,13 +41,13 @@ export function* enableBitmapMigration(
     (sum, { bits }) => sum + bits,
     REMAINING_RAM_BYTES_MAX,
   );
-  const threshold = isDirect
+  const thresholdParameters = isDirect
     ? { 'downtime-limit': UNLIMITED_DOWNTIME_MS }
     : {
         'avail-switchover-bandwidth': Math.ceil((thresholdBytes * 1000) / STREAM_DOWNTIME_LIMIT_MS),
       };
   yield* runCommands(
     setCapabilitiesCommand({ 'dirty-bitmaps': true }),
-    command('migrate-set-parameters', { 'block-bitmap-mapping': mapping, ...threshold }),
+    command('migrate-set-parameters', { 'block-bitmap-mapping': mapping, ...thresholdParameters }),
   );
 }

@@ -28,7 +28,7 @@ import {
 } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 import {
-  isLive,
+  isLiveRunState,
   isPausedByMigration,
   mayBeRunning,
   refusalOfRunState,
@@ -159,7 +159,10 @@ export class DirectSource {
           this.#startConcurrentCheck('checkUnchanged'),
         ];
       case 'fence':
-        return [...this.#sendCommand('confirming', 'query-status'), ...this.#checkAtFreeze()];
+        return [
+          ...this.#sendCommand('confirming', 'query-status'),
+          ...this.#checkUnchangedAtFreeze(),
+        ];
       case 'answer':
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
@@ -170,7 +173,7 @@ export class DirectSource {
       case 'event':
         return this.#onQmpEvent(input.event);
       case 'carrierFailed':
-        return this.#interrupt(input.error);
+        return this.#onUnsolicitedError(input.error);
       case 'exited':
         return [];
       case 'close':
@@ -188,11 +191,13 @@ export class DirectSource {
       case 'renewal':
         return [];
       case 'migrate':
-        return outcome.ok ? [] : this.#interrupt(outcome.error);
+        return outcome.ok ? [] : this.#onUnsolicitedError(outcome.error);
       case 'watch':
         return outcome.ok || !this.#isPausing ? [] : this.#fail(outcome.error);
       case 'whyEnded':
-        return this.#interrupt(qemuMigrationFailedError(this.#finalMigrationStatus, outcome));
+        return this.#onUnsolicitedError(
+          qemuMigrationFailedError(this.#finalMigrationStatus, outcome),
+        );
       case 'sideCheck':
         this.#concurrentCheckOutcome = outcome;
         return this.#awaitsConcurrentCheck ? this.#afterConcurrentCheck() : [];
@@ -208,7 +213,7 @@ export class DirectSource {
         const refusal = refusalOfRunState(this.#vm, runStateOf(answer));
         if (refusal !== null) return this.#fail(refusal);
         if (isPausedByMigration(runStateOf(answer))) return this.#afterConcurrentCheck();
-        this.#isPausedByOperator = !isLive(runStateOf(answer));
+        this.#isPausedByOperator = !isLiveRunState(runStateOf(answer));
         this.#phases.enter('recordingCause');
         return [
           {
@@ -231,7 +236,7 @@ export class DirectSource {
       case 'continuing':
         // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates its
         // disks, so they cannot change after this check.
-        return [this.#startConcurrentCheck('checkUnchanged'), ...this.#onCopied()];
+        return [this.#startConcurrentCheck('checkUnchanged'), ...this.#onFinalCopyDone()];
       case 'confirming':
         return mayBeRunning(answer)
           ? this.#fail(vmStillRunningError(this.#vm))
@@ -265,14 +270,14 @@ export class DirectSource {
       ];
     }
     if (this.#phases.is('lastRound')) {
-      if (this.#options.copiesDisks) return this.#onCopied();
+      if (this.#options.copiesDisks) return this.#onFinalCopyDone();
       return this.#sendCommand('continuing', 'migrate-continue', { state: 'pre-switchover' });
     }
     this.#phases.enter('freezing');
     return [{ type: 'freeze', tag: 'freezing' }];
   }
 
-  #onCopied(): Effects {
+  #onFinalCopyDone(): Effects {
     this.#phases.enter('sendingDevices');
     return [
       requestSucceeded('stopAndCopy', {
@@ -283,7 +288,7 @@ export class DirectSource {
   }
 
   /** With copied disks, the fence is the first sign here that QEMU has inactivated them. */
-  #checkAtFreeze(): Effects {
+  #checkUnchangedAtFreeze(): Effects {
     return this.#options.copiesDisks ? [this.#startConcurrentCheck('checkUnchanged')] : [];
   }
 
@@ -332,7 +337,7 @@ export class DirectSource {
    * it fails the pending request, because nothing else would end that wait. In other phases it is
    * reported separately.
    */
-  #interrupt(error: DwcpError): Effects {
+  #onUnsolicitedError(error: DwcpError): Effects {
     return this.#isPausing ? this.#fail(error) : [{ type: 'fail', error }];
   }
 

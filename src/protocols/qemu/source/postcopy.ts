@@ -42,7 +42,8 @@ export class SourcePostcopy {
 
   onReply(tag: PostcopyTag, outcome: Outcome<unknown>): Effects {
     if (!this.isUnderWay) return [];
-    if (!outcome.ok) return isRefusal(outcome.error) ? this.fail(outcome.error) : this.#retry();
+    if (!outcome.ok)
+      return isRefusal(outcome.error) ? this.fail(outcome.error) : this.#retryStartPostcopy();
     if (tag === 'postcopyStatus')
       return this.onStatusChanged(parseMigrationInfo(outcome.value).status);
     this.#phases.enter('serving');
@@ -74,7 +75,7 @@ export class SourcePostcopy {
    * Retries indefinitely. The destination owns the VM and needs these pages, so giving up on an
    * unresponsive QEMU would lose the VM.
    */
-  #retry(): Effects {
+  #retryStartPostcopy(): Effects {
     if (this.#phases.is('serving')) this.#phases.enter('starting');
     return [{ type: 'setTimer', tag: 'startPostcopy', afterMs: START_POSTCOPY_RETRY_MS }];
   }

@@ -8,7 +8,12 @@ import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
-import { isMigrationOver, isPausedByUs, parseMigrationInfo, runStateOf } from '../../vmm/status.ts';
+import {
+  isMigrationOver,
+  isPausedByDwcp,
+  parseMigrationInfo,
+  runStateOf,
+} from '../../vmm/status.ts';
 
 const MIGRATION_POLL_INTERVAL_MS = 10;
 /** A migration that has not ended after this many polls is cancelled again. */
@@ -103,14 +108,14 @@ export class RunStateTracker {
    * True while the VM is being resumed after a migration. No new migration may start meanwhile,
    * because resuming would cancel it and undo its pause.
    */
-  get isReclaiming(): boolean {
+  get isResumingAfterMigration(): boolean {
     return this.#phases.is('querying', 'cancelling', 'waiting', 'deciding', 'resuming');
   }
 
   step(input: RunStateInput | ProcessInput<RunStateTag>): Effects {
     switch (input.type) {
       case 'reclaim':
-        return this.#reclaim(input.cause);
+        return this.#beginResumeAfterMigration(input.cause);
       case 'answer':
         return this.#phases.is(input.tag) ? this.#onReply(input.tag, input.outcome) : [];
       case 'timer':
@@ -153,17 +158,17 @@ export class RunStateTracker {
     }
   }
 
-  #reclaim(cause: PauseCause): Effects {
+  #beginResumeAfterMigration(cause: PauseCause): Effects {
     if (this.#goneReason !== null)
       return [{ type: 'reclaimed', outcome: failed(this.#goneReason) }];
-    if (this.isReclaiming) return [];
+    if (this.isResumingAfterMigration) return [];
     this.#pauseCause = cause;
     this.#pollsSinceCancel = 0;
     return [{ type: 'thaw' }, ...this.#sendCommand('querying', 'query-migrate')];
   }
 
   #onReply(tag: RunStateTag, outcome: Outcome<unknown>): Effects {
-    if (!outcome.ok) return isRefusal(outcome.error) ? this.#finish(outcome) : this.#retry();
+    if (!outcome.ok) return isRefusal(outcome.error) ? this.#finish(outcome) : this.#retryResume();
     switch (tag) {
       case 'querying':
         // QEMU refuses to run a VM until its migration has ended.
@@ -175,17 +180,17 @@ export class RunStateTracker {
       case 'cancelling':
         return this.#wait(MIGRATION_POLL_INTERVAL_MS);
       case 'deciding':
-        return this.#decide(runStateOf(outcome.value));
+        return this.#resumeIfPausedByUs(runStateOf(outcome.value));
       default:
         return this.#finish(succeeded(undefined));
     }
   }
 
-  #decide(status: string): Effects {
+  #resumeIfPausedByUs(status: string): Effects {
     // QEMU reports a failed migration before it leaves this state, and refuses `cont` until it has.
     if (status === 'finish-migrate' && this.#pollsSinceCancel++ < POLLS_PER_CANCEL)
       return this.#wait(MIGRATION_POLL_INTERVAL_MS);
-    if (isPausedByUs(status, this.#pauseCause)) return this.#sendCommand('resuming', 'cont');
+    if (isPausedByDwcp(status, this.#pauseCause)) return this.#sendCommand('resuming', 'cont');
     return this.#finish(succeeded(undefined));
   }
 
@@ -193,7 +198,7 @@ export class RunStateTracker {
    * Starts the resume over after a timeout or a lost connection. A timeout is not a refusal: a QEMU
    * with a lost destination or slow disks may not answer for minutes.
    */
-  #retry(): Effects {
+  #retryResume(): Effects {
     this.#pollsSinceCancel = 0;
     return [...this.#wait(RESUME_RETRY_MS), { type: 'checkExit' }];
   }
@@ -214,7 +219,7 @@ export class RunStateTracker {
   }
 
   #enterIdlePhase(phase: 'settled' | 'unsettled' | 'outgoing'): Effects {
-    if (!this.isReclaiming && !this.#phases.is('gone')) this.#phases.enter(phase);
+    if (!this.isResumingAfterMigration && !this.#phases.is('gone')) this.#phases.enter(phase);
     return [];
   }
 

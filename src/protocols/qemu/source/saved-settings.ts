@@ -1,5 +1,5 @@
 /** Which of QEMU's migration settings are saved before a migration, and put back after it. */
-import type { SavedSettings } from '../../../ports/qemu/guest.ts';
+import type { SavedMigrationSettings } from '../../../ports/qemu/guest.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { command, type Dialogue } from '../../vmm/dialogue.ts';
 import {
@@ -17,7 +17,7 @@ import {
  */
 export function originalSettings(
   currentSettings: MigrationSettings,
-  saved: SavedSettings | null,
+  saved: SavedMigrationSettings | null,
 ): MigrationSettings {
   return overlaySettings(
     currentSettings,
@@ -31,7 +31,7 @@ export function originalSettings(
  */
 export function settingsToSave(
   currentSettings: MigrationSettings,
-  saved: SavedSettings | null,
+  saved: SavedMigrationSettings | null,
   sourceSettings: MigrationSettings | null,
 ): MigrationSettings {
   const { capabilities, parameters } = overlaySettings(
@@ -43,7 +43,7 @@ export function settingsToSave(
   return { capabilities, parameters: filterRecord(parameters, isChanged) };
 }
 
-export function* restoreSettings(saved: SavedSettings | null): Dialogue<void> {
+export function* restoreSettings(saved: SavedMigrationSettings | null): Dialogue<void> {
   const settings =
     saved === 'unknown' ? leftoverCapabilitiesOff(yield* readMigrationSettings()) : saved;
   // Announce the VM on the network again, because a destination QEMU announces it as soon as it has

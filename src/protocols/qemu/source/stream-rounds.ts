@@ -23,7 +23,7 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export type RoundsTag = 'migrate' | 'roundCounts';
 
-export type CarrierEffect =
+export type StreamTransportEffect =
   | { readonly type: 'setReading'; readonly isReading: boolean }
   /** Answered with `carried` once every byte read from QEMU has reached the destination. */
   | { readonly type: 'drain' }
@@ -45,9 +45,9 @@ export interface RoundsOptions {
   readonly waitsForPause?: boolean;
 }
 
-type Effects = readonly (ProcessEffect<RoundsTag> | CarrierEffect | SourceEffect<never>)[];
+type Effects = readonly (ProcessEffect<RoundsTag> | StreamTransportEffect | SourceEffect<never>)[];
 
-const START_READING: CarrierEffect = { type: 'setReading', isReading: true };
+const START_READING: StreamTransportEffect = { type: 'setReading', isReading: true };
 
 export class StreamRounds {
   /** The latest answer to `query-migrate`. */
@@ -71,7 +71,7 @@ export class StreamRounds {
     return !this.#phases.is('unstarted', 'between');
   }
 
-  get hasQemuPaused(): boolean {
+  get hasQemuPausedVm(): boolean {
     return this.#hasQemuPausedVm;
   }
 
@@ -88,18 +88,18 @@ export class StreamRounds {
     );
     this.#roundStartUs = nowUs;
     const uri = route === 'dedicated' ? `fd:${STREAM_FD_NAME}` : `unix:${socketPath}`;
-    return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drain();
+    return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drainIfRoundDue();
   }
 
   onPass(pass: number): Effects {
     this.#currentPass = Math.max(this.#currentPass, pass);
-    return this.#drain();
+    return this.#drainIfRoundDue();
   }
 
   /** QEMU has begun the switchover by itself. */
   onQemuPaused(): Effects {
     this.#hasQemuPausedVm = true;
-    return this.#drain();
+    return this.#drainIfRoundDue();
   }
 
   onDrained(): Effects {
@@ -111,14 +111,14 @@ export class StreamRounds {
 
   onCountersReply(query: Outcome<unknown>): Effects {
     if (!this.#phases.is('measuring')) return [];
-    return query.ok ? this.measure(query.value) : this.fail(query.error);
+    return query.ok ? this.beginMeasurement(query.value) : this.fail(query.error);
   }
 
   /**
    * Takes QEMU's page counters from a `query-migrate` reply at the end of a round, and asks the
    * transport for its own figures.
    */
-  measure(answer: unknown): Effects {
+  beginMeasurement(answer: unknown): Effects {
     this.info = parseMigrationInfo(answer);
     const { normalPages, zeroPages } = this.info;
     this.#pagesMeasured = normalPages + zeroPages;
@@ -153,7 +153,7 @@ export class StreamRounds {
    * reached the destination. Otherwise, on a slow link, rounds would be counted whose pages had
    * only been buffered.
    */
-  #drain(): Effects {
+  #drainIfRoundDue(): Effects {
     const isRoundDueToEnd = this.#hasQemuPausedVm || this.#currentPass >= this.#roundEndPass;
     if (!isRoundDueToEnd || !this.#phases.is('copying')) return [];
     this.#phases.enter('draining');

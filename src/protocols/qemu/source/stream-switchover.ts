@@ -17,9 +17,9 @@ import {
   vmStillRunningError,
 } from '../../vmm/source/requests.ts';
 import {
-  isLive,
+  isLiveRunState,
+  isPausedByDwcp,
   isPausedByMigration,
-  isPausedByUs,
   mayBeRunning,
   refusalOfRunState,
   runStateOf,
@@ -111,7 +111,7 @@ export class StreamSwitchover {
   recordRunState(status: string, tag: SwitchoverTag = 'cause'): Effects {
     const error = refusalOfRunState(this.#vm, status);
     if (error !== null) return [{ type: 'fail', error }];
-    this.#isPausedByOperator = !isLive(status);
+    this.#isPausedByOperator = !isLiveRunState(status);
     return [
       { type: 'recordPauseCause', tag, cause: pauseCauseWhileMigrating(this.#isPausedByOperator) },
     ];
@@ -127,7 +127,7 @@ export class StreamSwitchover {
   }
 
   /** QEMU does not wait for a sleeping VM to be paused, so its switchover proves nothing now. */
-  onSuspended(): void {
+  onGuestSuspended(): void {
     this.#waitsForPause = false;
   }
 
@@ -164,7 +164,7 @@ export class StreamSwitchover {
     switch (this.phase) {
       case 'checking':
         if (isPausedByMigration(status) && !this.#waitsForPause) return this.#afterQemuPaused();
-        if (!isLive(status)) return this.#leavePaused(status);
+        if (!isLiveRunState(status)) return this.#keepVmPaused(status);
         // Record the cause before pausing, so that if the agent dies now, the next agent resumes
         // the VM.
         this.#phases.enter('recordingPause');
@@ -175,7 +175,7 @@ export class StreamSwitchover {
         return this.#sendCommand('attributing', 'query-status');
       case 'attributing':
         if (isPausedByMigration(status)) return this.#afterQemuPaused();
-        return isPausedByUs(status, 'stopped') ? this.#afterPause() : this.#leavePaused(status);
+        return isPausedByDwcp(status, 'stopped') ? this.#afterPause() : this.#keepVmPaused(status);
       case 'recordingOwnPause':
         return this.#afterPause();
       case 'liftingLimit':
@@ -196,7 +196,7 @@ export class StreamSwitchover {
     }
   }
 
-  #leavePaused(status: string): Effects {
+  #keepVmPaused(status: string): Effects {
     const refusal = refusalOfRunState(this.#vm, status);
     if (refusal !== null) return this.#fail(refusal);
     this.#phases.enter('recordingOwnPause');

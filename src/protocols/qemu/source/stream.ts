@@ -27,10 +27,10 @@ import {
 } from '../../vmm/status.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
 import {
-  type CarrierEffect,
   type RoundsOptions,
   type RoundsTag,
   StreamRounds,
+  type StreamTransportEffect,
   type TransportMeasurement,
 } from './stream-rounds.ts';
 import { StreamSwitchover, type SwitchoverTag } from './stream-switchover.ts';
@@ -56,7 +56,11 @@ export type StreamInput =
     }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
-type Effects = readonly (ProcessEffect<StreamTag> | SourceEffect<StreamTag> | CarrierEffect)[];
+type Effects = readonly (
+  | ProcessEffect<StreamTag>
+  | SourceEffect<StreamTag>
+  | StreamTransportEffect
+)[];
 
 const SET_PROGRESS_POLL_TIMER = {
   type: 'setTimer',
@@ -119,8 +123,8 @@ export class StreamSource {
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'startPostcopy') return this.#postcopy.requestSwitch();
-        if (this.#route !== 'dedicated') return this.#sample();
-        return [...this.#sample(), { type: 'checkLink' }];
+        if (this.#route !== 'dedicated') return this.#pollProgress();
+        return [...this.#pollProgress(), { type: 'checkLink' }];
       case 'event':
         return this.#onQmpEvent(input.event);
       case 'linkChecked':
@@ -152,7 +156,7 @@ export class StreamSource {
         return this.#rounds.onCountersReply(outcome);
       case 'lastCounts':
         if (!outcome.ok) return [requestFailed('stopAndCopy', outcome.error)];
-        return this.#rounds.measure(outcome.value);
+        return this.#rounds.beginMeasurement(outcome.value);
       case 'whyEnded':
         return this.#onMigrationFailed(
           qemuMigrationFailedError(this.#finalMigrationStatus, outcome),
@@ -192,7 +196,7 @@ export class StreamSource {
     if (name === 'MIGRATION_PASS')
       return [...this.#countPass(), ...this.#rounds.onPass(Number(data['pass']) || 0)];
     if (name === 'STOP' || name === 'RESUME') this.#passesSincePause = name === 'STOP' ? 0 : null;
-    if (name === 'SUSPEND') this.#switchover.onSuspended();
+    if (name === 'SUSPEND') this.#switchover.onGuestSuspended();
     if (name === 'STOP') return this.#readRunState();
     if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.onResumed()];
     const status = migrationStatus(event);
@@ -206,11 +210,11 @@ export class StreamSource {
    * Polls QEMU's migration progress. Only one query is pending at a time, because an unresponsive
    * QEMU would otherwise fill the QMP queue and block a cancel.
    */
-  #sample(): Effects {
+  #pollProgress(): Effects {
     if (this.#isProgressQueryPending) return [SET_PROGRESS_POLL_TIMER];
     this.#isProgressQueryPending = true;
     // QEMU sends no STOP event for a VM that is already paused, so its state is polled.
-    const mustPollRunState = this.#switchover.isPausedByOperator && !this.#rounds.hasQemuPaused;
+    const mustPollRunState = this.#switchover.isPausedByOperator && !this.#rounds.hasQemuPausedVm;
     const poll = mustPollRunState || this.#isRunStateStale ? this.#readRunState() : [];
     return [SET_PROGRESS_POLL_TIMER, execute('sample', 'query-migrate'), ...poll];
   }

@@ -55,8 +55,8 @@ function stepForChanges(
   changes: readonly ConfigurationChange[],
   isAlive: (number: number) => boolean,
 ): ReconfigurationStep {
-  const learnersOnly = changes.every(({ op }) => op === 'addLearner');
-  if (learnersOnly) return { type: 'changeConfiguration', mode: 'simple', changes };
+  const onlyAddsLearners = changes.every(({ op }) => op === 'addLearner');
+  if (onlyAddsLearners) return { type: 'changeConfiguration', mode: 'simple', changes };
   // A configuration without a live quorum could commit nothing until the missing hosts return.
   if (!hasMajority(voterNumbersOf(hosts), isAlive)) return { type: 'wait' };
   return { type: 'changeConfiguration', mode: 'enterJoint', changes };
@@ -97,7 +97,7 @@ function nextRoleChange(
   if (!isAlive(number) || matchIndex === 0 || matchIndex + PROMOTION_LAG_ENTRIES_MAX < commitIndex)
     return null;
   const isReplacedHostNeeded =
-    replaces !== null && !replaces.isFenced && machine.isNeeded(replaces.host);
+    replaces !== null && !replaces.isFenced && machine.isHostNeededByVm(replaces.host);
   if (isReplacedHostNeeded) return { type: 'seat', host, seat: 'none', replaces: null };
   const voters = voterNumbersOf(machine.hosts.list()).filter(
     (voter) => replaces === null || voter !== machine.hosts.numberOf(replaces.host),

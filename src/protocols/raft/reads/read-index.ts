@@ -43,7 +43,7 @@ function readAsLeader(state: ReplicaState, requestId: number, guarantee: ReadGua
 function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
   // Reject an invalid clock drift bound: a negative one would make the lease last too long.
   if (!(maxDriftPpm >= 0 && maxDriftPpm < PPM_SCALE)) return false;
-  if (state.leaseRevoked || !state.hasCommittedInTerm) return false;
+  if (state.isReadLeaseRevoked || !state.hasCommittedInTerm) return false;
   const { electionUs } = state.timing;
   const leaseUs = Math.floor((electionUs * (PPM_SCALE - maxDriftPpm)) / (PPM_SCALE + maxDriftPpm));
   return state.nowUs < confirmedRoundStartUs(state) + leaseUs;

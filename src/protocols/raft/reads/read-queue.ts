@@ -60,7 +60,7 @@ export class ReadQueue {
   }
 
   /** Round numbers restart in each term. */
-  newTerm(): void {
+  resetForNewTerm(): void {
     this.round = 0;
     this.#roundStartsUs.clear();
   }

@@ -15,7 +15,7 @@ import type { FollowerProgress } from './progress.ts';
 export function onHeartbeatTimer(state: ReplicaState): void {
   if (state.role !== 'leader') return;
   endQuiescence(state);
-  if (quorumContactUs(state) < state.nowUs - state.timing.electionUs) {
+  if (lastQuorumContactUs(state) < state.nowUs - state.timing.electionUs) {
     return becomeFollower(
       state,
       state.term,
@@ -29,7 +29,7 @@ export function onHeartbeatTimer(state: ReplicaState): void {
   }
   expireLeadershipTransfer(state);
   beginHeartbeatRound(state);
-  armHeartbeat(state);
+  armHeartbeatTimer(state);
   // A leader without followers gets no reply that could begin its rest.
   quiesceIfAccepted(state);
 }
@@ -39,7 +39,7 @@ function canOthersCommit(state: ReplicaState): boolean {
   return quorumValue(state.configuration, (id) => (id === state.id ? 0 : 1)) === 1;
 }
 
-export function armHeartbeat(state: ReplicaState): void {
+export function armHeartbeatTimer(state: ReplicaState): void {
   const atUs = state.nowUs + state.timing.heartbeatUs;
   state.emit({ type: 'setTimer', id: 'heartbeat', atUs });
 }
@@ -126,7 +126,7 @@ function confirmReads(state: ReplicaState): void {
   if (ready.length > 0) startWaitingReads(state);
 }
 
-export function quorumContactUs(state: ReplicaState): number {
+export function lastQuorumContactUs(state: ReplicaState): number {
   return quorumValue(state.configuration, (id) =>
     id === state.id ? state.nowUs : (state.peers.get(id)?.silentSinceUs ?? 0),
   );

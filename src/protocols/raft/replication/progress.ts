@@ -84,7 +84,7 @@ export class FollowerProgress {
     this.#enter('probe', Math.max(nextIndex, this.matchIndex + 1));
   }
 
-  sendSnapshot(snapshot: Snapshot, nowUs: number): void {
+  beginSnapshotTransfer(snapshot: Snapshot, nowUs: number): void {
     this.#enter('snapshot', Math.max(this.nextIndex, this.matchIndex + 1));
     this.snapshotTransfer = {
       snapshot,

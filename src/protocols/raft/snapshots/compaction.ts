@@ -46,19 +46,20 @@ function discardSupersededSnapshot(
  */
 export function compactLog(state: ReplicaState): void {
   const { log, limits, snapshot } = state;
-  let through = snapshot.index - limits.keptTailEntries;
+  let throughIndex = snapshot.index - limits.keptTailEntries;
   if (log.bytes <= limits.logBytes) {
     for (const { snapshotTransfer } of state.peers.values()) {
-      if (snapshotTransfer !== null) through = Math.min(through, snapshotTransfer.snapshot.index);
+      if (snapshotTransfer !== null)
+        throughIndex = Math.min(throughIndex, snapshotTransfer.snapshot.index);
     }
   }
-  const throughTerm = log.termAt(through);
-  if (through < log.firstIndex || throughTerm === null) return;
-  log.compact(through);
-  state.configurations.compact(through);
+  const throughTerm = log.termAt(throughIndex);
+  if (throughIndex < log.firstIndex || throughTerm === null) return;
+  log.compact(throughIndex);
+  state.configurations.compact(throughIndex);
   state.emit({
     type: 'compact',
-    throughIndex: through,
+    throughIndex: throughIndex,
     throughTerm,
     snapshotIndex: snapshot.index,
   });

@@ -159,7 +159,7 @@ export function onSnapshotVerified(state: ReplicaState, digest: string, ok: bool
   if (!ok || isAlreadyCovered(state, snapshot)) return discardPartialSnapshot(state);
   partialSnapshot.phase = 'installing';
   state.log.reset(snapshot);
-  state.disk.install(snapshot);
+  state.disk.queueSnapshotInstall(snapshot);
   state.configurations.reset(snapshot.index, snapshot.configuration);
   state.announceConfiguration();
   state.commit = snapshot.index;
@@ -170,6 +170,6 @@ export function onSnapshotInstalled(state: ReplicaState, snapshot: Snapshot): vo
   state.partialSnapshot = null;
   repairLostTail(state, snapshot);
   replaceSnapshot(state, snapshot);
-  state.dispatchedIndex = snapshot.index;
+  state.applyingIndex = snapshot.index;
   state.emit({ type: 'restore', snapshot });
 }

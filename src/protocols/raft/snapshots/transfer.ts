@@ -11,7 +11,7 @@ import { discardUnusedSnapshots } from './pins.ts';
 
 /** Called when a follower needs entries that have been compacted. */
 export function offerSnapshot(state: ReplicaState, peer: FollowerProgress): void {
-  if (peer.snapshotTransfer === null) peer.sendSnapshot(state.snapshot, state.nowUs);
+  if (peer.snapshotTransfer === null) peer.beginSnapshotTransfer(state.snapshot, state.nowUs);
   sendOffer(state, peer);
 }
 

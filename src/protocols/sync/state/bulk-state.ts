@@ -5,7 +5,7 @@
  *     '----------^---------^----------^          offers, with the hash of each chunk
  */
 
-import { STATE_LIMITS, type StateManifest } from '../../../ports/group/shared-state.ts';
+import { SHARED_STATE_LIMITS, type StateManifest } from '../../../ports/group/shared-state.ts';
 import type { RandomStream } from '../../../ports/random.ts';
 import { NO_PROGRESS_TIMEOUT_US, ReplicationChain } from './chain.ts';
 import { ChunkServer } from './chunk-server.ts';
@@ -24,7 +24,7 @@ const TICK_US = 1_000_000;
  * The most states that this host tracks as being received. Offers beyond it are ignored. It is
  * above the store's own limit, so that a sender normally gets the store's error, not silence.
  */
-const FETCHES_MAX = 16 * STATE_LIMITS.states;
+const DOWNLOADS_MAX = 16 * SHARED_STATE_LIMITS.states;
 const ID_HALF_RANGE = 2 ** 24;
 
 export class BulkStateDistributor {
@@ -33,7 +33,7 @@ export class BulkStateDistributor {
   /** The states that this host is sending to other hosts, by name. */
   readonly #outgoingChains = new Map<string, ReplicationChain>();
   /** The states that this host is receiving, keyed by origin and name. */
-  readonly #fetches = new Map<string, StateDownload>();
+  readonly #downloads = new Map<string, StateDownload>();
   readonly #chunkServer: ChunkServer;
   #isTickScheduled = false;
 
@@ -65,20 +65,20 @@ export class BulkStateDistributor {
         return this.#onMessage(input.from, input.message);
       case 'linkUp':
         this.#context.linkedPeers.add(input.peer);
-        return this.#offer();
+        return this.#sendOffers();
       case 'linkDown':
         this.#context.linkedPeers.delete(input.peer);
-        for (const fetch of this.#fetches.values())
-          fetch.abandon(({ peer }) => peer === input.peer);
-        return this.#offer();
+        for (const download of this.#downloads.values())
+          download.abandonTransfers(({ peer }) => peer === input.peer);
+        return this.#sendOffers();
       case 'beat':
         return this.#onTick();
       case 'begun':
-        return this.#fetchOf(input.manifest)?.onBegun(input.outcome);
+        return this.#downloadOf(input.manifest)?.onStoredChunksListed(input.outcome);
       case 'committed':
-        return this.#fetchOf(input.manifest)?.onCommitted(input.outcome);
+        return this.#downloadOf(input.manifest)?.onCommitted(input.outcome);
       case 'receiveEvent':
-        return this.#fetches
+        return this.#downloads
           .get(keyOf(input.transfer.state))
           ?.onReceiveEvent(input.transfer, input.event);
       case 'served':
@@ -87,9 +87,9 @@ export class BulkStateDistributor {
   }
 
   /** The download in progress for this manifest, or null if a newer version has replaced it. */
-  #fetchOf(manifest: StateManifest): StateDownload | null {
-    const fetch = this.#fetches.get(keyOf(manifest));
-    return fetch?.manifest === manifest ? fetch : null;
+  #downloadOf(manifest: StateManifest): StateDownload | null {
+    const download = this.#downloads.get(keyOf(manifest));
+    return download?.manifest === manifest ? download : null;
   }
 
   #onMessage(from: string, message: StateMessage): void {
@@ -101,46 +101,47 @@ export class BulkStateDistributor {
       case 'want':
         return this.#chunkServer.onRequest(from, message);
       case 'sent':
-        for (const fetch of this.#fetches.values()) fetch.onChunkSent(from, message.transferId);
+        for (const download of this.#downloads.values())
+          download.onChunkSent(from, message.transferId);
     }
   }
 
   #onOffer(origin: string, offer: Offer): void {
     const key = keyOf({ origin, name: offer.name });
-    let fetch = this.#fetches.get(key);
-    if (fetch === undefined && this.#fetches.size >= FETCHES_MAX) return;
-    if (fetch?.publicationId !== offer.run) {
-      fetch?.abandon();
-      fetch = new StateDownload(this.#context, origin, offer);
-      this.#fetches.set(key, fetch);
+    let download = this.#downloads.get(key);
+    if (download === undefined && this.#downloads.size >= DOWNLOADS_MAX) return;
+    if (download?.publicationId !== offer.run) {
+      download?.abandonTransfers();
+      download = new StateDownload(this.#context, origin, offer);
+      this.#downloads.set(key, download);
     }
-    fetch.onOffer(offer.supplier);
+    download.onOffer(offer.supplier);
   }
 
-  #offer(): void {
+  #sendOffers(): void {
     for (const chain of this.#outgoingChains.values()) chain.offer();
   }
 
   #onTick(): void {
     this.#isTickScheduled = false;
-    this.#offer();
-    for (const [key, fetch] of this.#fetches) {
-      fetch.onTick();
-      if (this.#context.nowUs - fetch.lastOfferUs < NO_PROGRESS_TIMEOUT_US) continue;
-      fetch.abandon();
-      this.#fetches.delete(key);
+    this.#sendOffers();
+    for (const [key, download] of this.#downloads) {
+      download.onTick();
+      if (this.#context.nowUs - download.lastOfferUs < NO_PROGRESS_TIMEOUT_US) continue;
+      download.abandonTransfers();
+      this.#downloads.delete(key);
     }
   }
 
   #advance(): void {
     const { effects, nowUs } = this.#context;
-    for (const fetch of this.#fetches.values()) fetch.advance();
-    this.#chunkServer.advance((want) => {
+    for (const download of this.#downloads.values()) download.advance();
+    this.#chunkServer.advance((chunkRequest) => {
       const holder =
-        want.origin === this.#self
-          ? this.#outgoingChains.get(want.name)
-          : this.#fetches.get(keyOf(want));
-      return holder?.verifiedChunks.get(want.hash);
+        chunkRequest.origin === this.#self
+          ? this.#outgoingChains.get(chunkRequest.name)
+          : this.#downloads.get(keyOf(chunkRequest));
+      return holder?.verifiedChunks.get(chunkRequest.hash);
     });
     for (const [name, chain] of this.#outgoingChains) {
       const outcome = chain.outcome();
@@ -148,7 +149,8 @@ export class BulkStateDistributor {
       this.#outgoingChains.delete(name);
       effects.push({ type: 'published', name, outcome });
     }
-    const isIdle = this.#outgoingChains.size + this.#fetches.size === 0 && this.#chunkServer.isIdle;
+    const isIdle =
+      this.#outgoingChains.size + this.#downloads.size === 0 && this.#chunkServer.isIdle;
     if (this.#isTickScheduled || isIdle) return;
     this.#isTickScheduled = true;
     effects.push({ type: 'setTimer', atUs: nowUs + TICK_US });

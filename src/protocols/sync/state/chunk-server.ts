@@ -35,14 +35,14 @@ export class ChunkServer {
     return this.#requests.size === 0;
   }
 
-  onRequest(peer: string, want: ChunkRequest): void {
-    const id = `${peer} ${want.transferId}`;
+  onRequest(peer: string, chunkRequest: ChunkRequest): void {
+    const id = `${peer} ${chunkRequest.transferId}`;
     const { nowUs: requestedUs } = this.#context;
     const queuedRequest = this.#requests.get(id);
-    if (this.#completedRequests.has(id)) this.#reportChunkSent(peer, want.transferId);
+    if (this.#completedRequests.has(id)) this.#reportChunkSent(peer, chunkRequest.transferId);
     else if (queuedRequest !== undefined) queuedRequest.requestedUs = requestedUs;
     else if (this.#requests.size < REQUESTS_MAX)
-      this.#requests.set(id, { peer, chunkRequest: want, requestedUs, transfer: null });
+      this.#requests.set(id, { peer, chunkRequest: chunkRequest, requestedUs, transfer: null });
   }
 
   /**
@@ -58,7 +58,7 @@ export class ChunkServer {
    * Runs after each input. Starts sending chunks that are now available, and drops expired
    * requests.
    */
-  advance(findChunk: (want: ChunkRequest) => StateChunk | undefined): void {
+  advance(findChunk: (chunkRequest: ChunkRequest) => StateChunk | undefined): void {
     const { nowUs, linkedPeers, effects } = this.#context;
     for (const [id, request] of this.#requests) {
       const { peer, chunkRequest, requestedUs } = request;

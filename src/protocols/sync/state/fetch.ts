@@ -60,7 +60,7 @@ export class StateDownload {
     this.#report();
   }
 
-  onBegun(outcome: Outcome<readonly string[]>): void {
+  onStoredChunksListed(outcome: Outcome<readonly string[]>): void {
     if (!outcome.ok) return this.#fail(outcome.error);
     for (const hash of outcome.value) this.#markVerified(hash);
     this.#phase = 'fetching';
@@ -86,7 +86,7 @@ export class StateDownload {
   onReceiveEvent(transfer: ChunkTransfer, event: ChunkReceiveEvent): void {
     if (!this.#receivingTransfers.has(transfer)) return;
     if (event.type === 'ready') return this.#requestChunk(transfer);
-    this.abandon((each) => each === transfer);
+    this.abandonTransfers((each) => each === transfer);
     const { peer, chunk } = transfer;
     if (event.type !== 'failed') {
       this.#fetchedBytes += chunk.storedBytes;
@@ -132,7 +132,7 @@ export class StateDownload {
     }
   }
 
-  abandon(shouldAbandon: (transfer: ChunkTransfer) => boolean = () => true): void {
+  abandonTransfers(shouldAbandon: (transfer: ChunkTransfer) => boolean = () => true): void {
     for (const transfer of [...this.#receivingTransfers.keys()].filter(shouldAbandon)) {
       this.#receivingTransfers.delete(transfer);
       this.#context.effects.push({ type: 'close', transfer });
@@ -166,13 +166,13 @@ export class StateDownload {
     if (supplier === this.#supplier) return;
     this.#supplier = supplier;
     this.#lastProgressUs = this.#context.nowUs;
-    this.abandon();
+    this.abandonTransfers();
   }
 
   #fail(error: DwcpError): void {
     this.#phase = 'failed';
     this.#error = error;
-    this.abandon();
+    this.abandonTransfers();
     this.#report();
   }
 

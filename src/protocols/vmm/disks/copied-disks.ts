@@ -1,6 +1,6 @@
 /** Limits and helpers for the disks that a migration copies. */
 import type { DiskDescription } from '../../../ports/hypervisor.ts';
-import type { Lane } from '../../../ports/vmm/disk-host.ts';
+import type { DiskTransferOptions } from '../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
@@ -43,8 +43,8 @@ export function blockCountOf({ sizeBytes }: DiskDescription): number {
  * the signal that tells the destination to start hashing its existing images.
  */
 export function diskLaneOf(
-  { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,
+  { link, transferId, epoch, digestKey, profile = 'v3' }: DiskTransferOptions,
   index: number,
-): Lane {
+): DiskTransferOptions {
   return { link, transferId: diskTransferId(transferId, index), epoch, digestKey, profile };
 }

@@ -3,7 +3,7 @@
  * read-only NBD export without blocking the guest. A write during a pass goes into the next pass's
  * bitmap, so only the pass after the VM is paused is exact.
  */
-import type { WantedBlocks } from '../../../ports/vmm/disk-host.ts';
+import type { BlockSelection } from '../../../ports/vmm/disk-host.ts';
 import type { OutgoingDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { assert } from '../../../util/assert.ts';
@@ -80,7 +80,7 @@ export type CopyInput =
  */
 export type CopyEffect =
   | { readonly type: 'awaitSurvey' | 'awaitWritten' }
-  | { readonly type: 'read'; readonly exportName: string; readonly wanted: WantedBlocks }
+  | { readonly type: 'read'; readonly exportName: string; readonly wanted: BlockSelection }
   | { readonly type: 'finish'; readonly outcome: Outcome<void> };
 
 type Effects = readonly (CopyEffect | ProcessEffect<CopyTag>)[];
@@ -96,7 +96,7 @@ export interface CopyOptions extends OutgoingDisk {
  * How often to ask QEMU whether an NBD export has been removed before giving up. There is no delay
  * between polls, because QEMU's main loop makes progress during each query.
  */
-const DELETION_POLLS_MAX = 1_000;
+const EXPORT_DELETION_POLLS_MAX = 1_000;
 const RETRY_HINT = { hint: 'Migrate the VM again.' };
 
 export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effects[number]> {
@@ -109,8 +109,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    * The number of the dirty bitmap that is recording writes now. Each copy pass starts a new one.
    */
   #passNumber = 0;
-  #wantedBlocks: WantedBlocks = { kind: 'different' };
-  #deletionPolls = 0;
+  #wantedBlocks: BlockSelection = { kind: 'different' };
+  #exportDeletionPolls = 0;
 
   constructor(options: CopyOptions) {
     this.#options = options;
@@ -131,13 +131,13 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     assert(this.#phases.is('idle'), 'a disk has one task at a time');
     this.#task = task;
     if (task === 'awaitWritten') return this.#awaitWritten();
-    if (task !== 'firstPass') return this.#measure();
+    if (task !== 'firstPass') return this.#queryDirtyBytes();
     const { offer, canSendPageReferences } = this.#options;
     if (!offer.isSurveyed) return this.#addBitmap();
     // While the destination hashes its existing image, there is time to index this host's disk, so
     // that memory pages can later be sent as references to equal disk blocks.
-    const mayIndex = offer.holds === 'departure' && canSendPageReferences();
-    return mayIndex ? this.#export({ kind: 'index' }) : this.#awaitSurvey();
+    const mayIndexBlocks = offer.holds === 'departure' && canSendPageReferences();
+    return mayIndexBlocks ? this.#addNbdExport({ kind: 'index' }) : this.#awaitSurvey();
   }
 
   /** Continues after the request of the current phase has succeeded. */
@@ -150,24 +150,26 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
       case 'addingBitmap':
         return offer.holds === 'departure'
           ? this.#mergeHomeBitmap()
-          : this.#export({ kind: 'different' });
+          : this.#addNbdExport({ kind: 'different' });
       case 'mergingHomeBitmap':
-        return this.#measure();
+        return this.#queryDirtyBytes();
       case 'measuring':
-        return this.#withNode(answer, (node) => this.#onMeasured(node));
+        return this.#withNode(answer, (node) => this.#onDirtyBytesReply(node));
       case 'rotatingBitmaps':
-        return this.#export({ kind: 'dirty', bitmap: passBitmapName(this.#passNumber - 1) });
+        return this.#addNbdExport({ kind: 'dirty', bitmap: passBitmapName(this.#passNumber - 1) });
       case 'exporting':
         this.#phases.enter('reading');
         return [{ type: 'read', exportName: id, wanted: this.#wantedBlocks }];
       case 'reading':
         this.unreadBytes = 0;
-        this.#deletionPolls = 0;
+        this.#exportDeletionPolls = 0;
         return this.#sendCommand('deletingExport', 'block-export-del', { id, mode: 'hard' });
       case 'deletingExport':
-        return this.#pollDeletion();
+        return this.#pollExportDeletion();
       case 'awaitingDeletion':
-        return parseExportIds(answer).includes(id) ? this.#pollDeletion() : this.#onExportEnded();
+        return parseExportIds(answer).includes(id)
+          ? this.#pollExportDeletion()
+          : this.#onExportEnded();
       case 'removingBitmap':
         return this.#endPass();
       case 'checking':
@@ -205,11 +207,11 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     });
   }
 
-  #measure(): Effects {
+  #queryDirtyBytes(): Effects {
     return this.#sendCommand('measuring', 'query-named-block-nodes');
   }
 
-  #onMeasured({ bitmaps }: BlockNode): Effects {
+  #onDirtyBytesReply({ bitmaps }: BlockNode): Effects {
     const { name } = this.#options.disk;
     const bitmap = bitmaps.find((each) => each.name === passBitmapName(this.#passNumber));
     if (bitmap?.isRecording !== true) {
@@ -245,7 +247,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   }
 
   /** Exports the disk over NBD. After a failure, stopping the server removes the export. */
-  #export(wantedBlocks: WantedBlocks): Effects {
+  #addNbdExport(wantedBlocks: BlockSelection): Effects {
     const { name, nodeName } = this.#options.disk;
     const id = exportName(name);
     const bitmaps = wantedBlocks.kind === 'dirty' ? [wantedBlocks.bitmap] : [];
@@ -258,9 +260,9 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    * Polls until QEMU has removed the NBD export, because the dirty bitmap that it uses cannot be
    * removed before that.
    */
-  #pollDeletion(): Effects {
-    this.#deletionPolls += 1;
-    if (this.#deletionPolls <= DELETION_POLLS_MAX) {
+  #pollExportDeletion(): Effects {
+    this.#exportDeletionPolls += 1;
+    if (this.#exportDeletionPolls <= EXPORT_DELETION_POLLS_MAX) {
       return this.#sendCommand('awaitingDeletion', 'query-block-exports');
     }
     const what = `timed out waiting for QEMU to remove the temporary NBD export through which the migration reads disk "${this.#options.disk.name}"`;

@@ -35,12 +35,12 @@ export function formatDriverNodesOf(name: string): readonly Fields[] {
 export function withImageFile(name: string, filename: string, isDevice: boolean): string {
   const nodes = parseNodeChain(name);
   if (nodes.length === 0) return `${BLKDEBUG_NAME_PATTERN.exec(name)?.[1] ?? ''}${filename}`;
-  const bottom = { ...nodes.at(-1), driver: isDevice ? 'host_device' : 'file', filename };
+  const fileNode = { ...nodes.at(-1), driver: isDevice ? 'host_device' : 'file', filename };
   const top = nodes
     .slice(0, -1)
     .reduceRight<Fields>(
       (below, { backing: _, ...node }) => ({ ...node, [childKey(node)]: below }),
-      bottom,
+      fileNode,
     );
   return `${JSON_PREFIX}${JSON.stringify(top)}`;
 }

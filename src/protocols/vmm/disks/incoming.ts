@@ -221,10 +221,13 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
   #discard(): Effects {
     if (this.#phases.is('discarding')) return [];
     const type = PENDING_ANSWER_BY_PHASE[this.#phases.current];
-    const cancelled: Effects = type
+    const cancellationEffects: Effects = type
       ? [{ type, outcome: failed<never>(migrationEndedError()) }]
       : [];
-    return this.#enter('discarding', [...this.#run('closeImages', 'discardMemory'), ...cancelled]);
+    return this.#enter('discarding', [
+      ...this.#run('closeImages', 'discardMemory'),
+      ...cancellationEffects,
+    ]);
   }
 
   /**

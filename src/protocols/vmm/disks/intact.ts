@@ -10,13 +10,14 @@ export function createTargetIntactCheck(
   { disk, file }: TargetImage,
   files: ImageFileQueries,
 ): () => void {
-  const sizeNow = (): number => (files.isDevice(file) ? 0 : (files.inspect(file)?.fileBytes ?? 0));
-  const [identity, sizeBytes] = [files.identityOf(file), sizeNow()];
+  const currentFileBytes = (): number =>
+    files.isDevice(file) ? 0 : (files.inspect(file)?.fileBytes ?? 0);
+  const [identity, sizeBytes] = [files.identityOf(file), currentFileBytes()];
   return () => {
     const isSame = files.identityOf(file) === identity;
-    if (isSame && sizeNow() >= sizeBytes) return;
-    const fate = isSame ? 'truncated' : 'removed or replaced';
-    const what = `${file}, the destination's copy of disk "${disk.name}", was ${fate} during the migration`;
+    if (isSame && currentFileBytes() >= sizeBytes) return;
+    const damageText = isSame ? 'truncated' : 'removed or replaced';
+    const what = `${file}, the destination's copy of disk "${disk.name}", was ${damageText} during the migration`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
       hint: "The source's disk is intact. Cancel the migration if it is held, and migrate again.",
     });

@@ -124,7 +124,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     switch (input.type) {
       case 'round':
         this.#pendingAnswer = 'report';
-        if (this.isFirstPassAcknowledged) return this.#round();
+        if (this.isFirstPassAcknowledged) return this.#startRound();
         if (!this.#destinationHashesImage) return this.#startDiskTask('copyingWhole', 'firstPass');
         return this.#enter('signallingReady', { type: 'sendReadySignal', tag: 'work' });
       case 'stopAndCopy':
@@ -158,7 +158,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#startDiskTask('copyingWhole', 'firstPass');
       case 'copyingWhole':
         this.isFirstPassAcknowledged = true;
-        return [{ type: 'startDeduplication' }, ...this.#round()];
+        return [{ type: 'startDeduplication' }, ...this.#startRound()];
       case 'round':
         if (tag === 'memory') this.#memoryReport = answer as RoundReport;
         else this.#arePassesWritten = true;
@@ -174,9 +174,9 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return this.#onPollReply(answer);
       case 'lastPass':
       case 'awaitingMemory':
-        if (tag !== 'memory') return this.#continue();
+        if (tag !== 'memory') return this.#continueSwitchover();
         this.#memoryReport = answer as RoundReport;
-        return this.#phases.is('awaitingMemory') ? this.#continue() : [];
+        return this.#phases.is('awaitingMemory') ? this.#continueSwitchover() : [];
       case 'continuing':
         return this.#startDiskTask('awaitingWritten', 'awaitWritten');
       case 'awaitingWritten':
@@ -191,7 +191,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     }
   }
 
-  #round(): Effects {
+  #startRound(): Effects {
     this.#memoryReport = null;
     this.#arePassesWritten = false;
     return [memoryRequest('round'), ...this.#startDiskTask('round', 'pass')];
@@ -209,7 +209,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   }
 
   /** Lets QEMU send the device state. Devices read memory while they load, so the pages go first. */
-  #continue(): Effects {
+  #continueSwitchover(): Effects {
     if (!this.#controlsSwitchover) return this.#startDiskTask('awaitingWritten', 'awaitWritten');
     if (this.#memoryReport === null) return this.#enter('awaitingMemory');
     const args = { state: 'pre-switchover' };

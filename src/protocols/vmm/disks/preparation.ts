@@ -62,7 +62,7 @@ export class DiskPreparation implements Machine<PreparationInput, PreparationEff
   }
 
   step(outcome: PreparationInput): readonly PreparationEffect[] {
-    if (this.#error !== null) return this.#undo(this.#error);
+    if (this.#error !== null) return this.#nextRollbackStep(this.#error);
     if (!outcome.ok) {
       this.#error = outcome.error;
       return this.#enter('closing', { type: 'close' });
@@ -89,7 +89,7 @@ export class DiskPreparation implements Machine<PreparationInput, PreparationEff
    * Runs the next rollback step. The order is: close the destination images, kill the destination
    * QEMU, then release the images' reservations. A failed step does not stop the rest.
    */
-  #undo(error: DwcpError): readonly PreparationEffect[] {
+  #nextRollbackStep(error: DwcpError): readonly PreparationEffect[] {
     if (this.#phases.is('closing')) return this.#enter('discarding', { type: 'discard' });
     if (this.#phases.is('discarding')) return this.#enter('unclaiming', { type: 'unclaim' });
     return this.#enter('refused', { type: 'finish', outcome: failed(error) });

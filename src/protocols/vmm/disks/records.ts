@@ -4,7 +4,7 @@
  * any two steps.
  *
  * - `reserveImage` reserves an image for an incoming disk by marking it `arriving`. After a failure,
- *   `releaseImage` or `keepForRetry` follows.
+ *   `releaseImage` or `keepImageForRetry` follows.
  * - `markImagesCurrent` marks an image as `here` when the VM runs with it, also after an aborted migration.
  * - `markImagesOutdated` marks it as `left` when the VM migrates away.
  */
@@ -77,7 +77,7 @@ export function releaseImage(
  * Keeps the image of a failed migration, so that a retry sends only the missing blocks. A partial
  * one may be deleted for its space later.
  */
-export function keepForRetry(
+export function keepImageForRetry(
   target: TargetImage,
   migration: MigrationIdentity,
   files: ImageFileQueries,
@@ -96,7 +96,7 @@ export function wasNeverComplete({ holds, record }: TargetImage): boolean {
 }
 
 /** Deletes a partial image. It is emptied first, because a record cannot be written to a full disk. */
-export function dropImage(file: string): Changes {
+export function deletePartialImage(file: string): Changes {
   return [
     { type: 'resizeFile', file, sizeBytes: 0 },
     { type: 'removeRecord', file },
@@ -110,8 +110,10 @@ export function markImagesCurrent(
   filesInUse: readonly string[],
   { records, files }: ImageView,
 ): readonly RecordWrite[] {
-  const unsettled = records.recordsOfFiles(filesInUse, vm).filter(({ state }) => state !== 'here');
-  return unsettled.map((record) => {
+  const recordsToMark = records
+    .recordsOfFiles(filesInUse, vm)
+    .filter(({ state }) => state !== 'here');
+  return recordsToMark.map((record) => {
     // For a read-only image, store the modification time now, so that a later migration can tell
     // whether the file was changed. Writable images get that time when the VM migrates away.
     const shouldStoreMtime = record.isReadOnly === true && files.identityOf(record.file) !== null;

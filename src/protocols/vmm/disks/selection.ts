@@ -87,8 +87,8 @@ export function selectDisks(
  */
 export function filesToFingerprint(selected: SelectedDisk): readonly string[] {
   const { medium } = selected;
-  const bases = backingLayersOf(selected).map(({ readPath }) => readPath);
-  return medium.isReadOnly ? [readPathOf(medium), ...bases] : bases;
+  const backingPaths = backingLayersOf(selected).map(({ readPath }) => readPath);
+  return medium.isReadOnly ? [readPathOf(medium), ...backingPaths] : backingPaths;
 }
 
 export function toCopiedDisk(

@@ -27,8 +27,8 @@ export function* startNbdServer(path: string, hasLeftoverServer: boolean): Dialo
  * Cleans up after a disk copy: stops dwcp's NBD server, if it runs, and removes the temporary dirty
  * bitmaps. Another program's server stays, as do the bitmaps kept for a migration back.
  */
-export function* cleanUpAfterDiskCopy(isServing: boolean): Dialogue<void> {
-  if (isServing) yield* runCommand('nbd-server-stop');
+export function* cleanUpAfterDiskCopy(isNbdServerRunning: boolean): Dialogue<void> {
+  if (isNbdServerRunning) yield* runCommand('nbd-server-stop');
   for (const { name: node, bitmaps } of parseBlockNodes(
     yield* runCommand('query-named-block-nodes'),
   )) {
@@ -42,6 +42,6 @@ export function* cleanUpAfterDiskCopy(isServing: boolean): Dialogue<void> {
  * Stops dwcp's NBD server and removes its temporary dirty bitmaps. Does nothing if no such server
  * runs.
  */
-export function* stopNbdServer(isServing: boolean): Dialogue<void> {
-  if (isServing) yield* cleanUpAfterDiskCopy(true);
+export function* stopNbdServer(isNbdServerRunning: boolean): Dialogue<void> {
+  if (isNbdServerRunning) yield* cleanUpAfterDiskCopy(true);
 }

@@ -40,8 +40,8 @@ export function selectImagesToReclaim(
   view: SpaceView,
 ): readonly StoredRecord[] {
   const { files, otherMigrationTargets = [] } = view;
-  const deleted = new Set<StoredRecord>();
-  let partials: readonly StoredRecord[] | undefined;
+  const imagesToDelete = new Set<StoredRecord>();
+  let partialImages: readonly StoredRecord[] | undefined;
   for (const [index, target] of targets.entries()) {
     if (!takesSpace(target, files)) continue;
     const space = spaceFor(target.file, view);
@@ -49,27 +49,31 @@ export function selectImagesToReclaim(
     const reservedBytes = bytesNeededOn(space, otherMigrationTargets, files);
     let availableBytes = space.freeBytes - space.agentReserveBytes - reservedBytes;
     if (neededBytes <= Math.max(0, availableBytes)) continue;
-    partials ??= abandonedImages([...targets, ...otherMigrationTargets], view);
-    for (const partial of partials.filter(({ file }) => isOnFileSystem(space, file, files))) {
+    partialImages ??= abandonedImages([...targets, ...otherMigrationTargets], view);
+    for (const partial of partialImages.filter(({ file }) => isOnFileSystem(space, file, files))) {
       if (neededBytes <= availableBytes) break;
-      deleted.add(partial);
+      imagesToDelete.add(partial);
       availableBytes += usedBytesOf([partial], files);
     }
     if (neededBytes > availableBytes) throw noSpaceError(target, space, neededBytes, reservedBytes);
   }
-  return [...deleted];
+  return [...imagesToDelete];
 }
 
 /** What the targets need in the data directory, and what they could get there at most. */
 export function dataDirectorySpace(targets: readonly TargetImage[], view: SpaceView): DiskSpace {
   const { files, records, vm, otherMigrationTargets = [] } = view;
   const space = spaceFor(`${records.directoryOf(vm)}/image`, view);
-  const partials = abandonedImages([...targets, ...otherMigrationTargets], view);
-  const reclaimableImages = partials.filter(({ file }) => isOnFileSystem(space, file, files));
-  const takenBytes = space.agentReserveBytes + bytesNeededOn(space, otherMigrationTargets, files);
+  const partialImages = abandonedImages([...targets, ...otherMigrationTargets], view);
+  const reclaimableImages = partialImages.filter(({ file }) => isOnFileSystem(space, file, files));
+  const unavailableBytes =
+    space.agentReserveBytes + bytesNeededOn(space, otherMigrationTargets, files);
   return {
     neededBytes: bytesNeededOn(space, targets, files),
-    roomBytes: Math.max(0, space.freeBytes + usedBytesOf(reclaimableImages, files) - takenBytes),
+    roomBytes: Math.max(
+      0,
+      space.freeBytes + usedBytesOf(reclaimableImages, files) - unavailableBytes,
+    ),
   };
 }
 
@@ -109,8 +113,9 @@ function abandonedImages(
   return records
     .all()
     .filter(({ vm, file, state, isAbandoned, identity, writtenMs }) => {
-      const isOurs = state === 'arriving' && file.startsWith(`${records.directoryOf(vm)}/`);
-      if (!isOurs || !isAbandoned || used.has(identity)) return false;
+      const isPartialInDataDirectory =
+        state === 'arriving' && file.startsWith(`${records.directoryOf(vm)}/`);
+      if (!isPartialInDataDirectory || !isAbandoned || used.has(identity)) return false;
       const imageInfo = files.identityOf(file) === identity ? files.inspect(file) : null;
       return imageInfo?.isBusy === false && imageInfo.writtenMs === writtenMs;
     })
@@ -120,11 +125,11 @@ function abandonedImages(
 function spaceFor(file: string, { files, records, vm }: SpaceView): FileSystemSpace {
   const { sizeBytes, ...space } = files.freeSpaceFor(file);
   const holdsAgentData = isOnFileSystem(space, records.directoryOf(vm), files);
-  const spareBytes = Math.min(
+  const reserveBytes = Math.min(
     AGENT_SPACE_RESERVE.bytesMax,
     Math.ceil(sizeBytes * AGENT_SPACE_RESERVE.share),
   );
-  return { ...space, agentReserveBytes: holdsAgentData ? spareBytes : 0 };
+  return { ...space, agentReserveBytes: holdsAgentData ? reserveBytes : 0 };
 }
 
 function isOnFileSystem(

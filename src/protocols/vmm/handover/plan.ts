@@ -29,7 +29,7 @@ export interface HandoverFacts {
 export function* planHandover(facts: HandoverFacts): Dialogue<HandoverPlan> {
   const nodes = yield* queryBlockNodes();
   const noFlushNodes = nodes.filter(({ cache }) => fieldsOf(cache)['no-flush'] === true);
-  refuseClientCaches(facts.vm, noFlushNodes);
+  refuseUnsafeWriteCaches(facts.vm, noFlushNodes);
   // Read-only nodes count too: the guest wrote to a backing file until its snapshot.
   const files = sharedFiles(noFlushNodes, facts);
   const [unflushedWritableFile] = sharedFiles(noFlushNodes.filter(isWritable), facts);
@@ -59,7 +59,7 @@ function sharedFiles(nodes: readonly Fields[], facts: HandoverFacts): readonly s
     .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY_OVERLAY_PATTERN.test(file));
 }
 
-function refuseClientCaches(vm: string, noFlushNodes: readonly Fields[]): void {
+function refuseUnsafeWriteCaches(vm: string, noFlushNodes: readonly Fields[]): void {
   const node = noFlushNodes
     .filter(isWritable)
     .find(({ drv, cache }) => WRITE_CACHING_DRIVERS.has(drv) && fieldsOf(cache)['direct'] !== true);

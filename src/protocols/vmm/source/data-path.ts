@@ -99,27 +99,27 @@ function chooseStreamRoute(
 ): DataPath {
   const { offer, previousFailure, isPlainTcp, stagingBytes = 0 } = prepared;
   const takesPages = offer.path === 'stream' && (offer.takesPages || stagingBytes > 0);
-  const throughEngine = (why: string): DataPath => {
+  const pathThroughEngine = (why: string): DataPath => {
     if (facts.mayPostcopy) return streamDataPath(why, 'whole');
     if (!takesPages) return streamDataPath(`${why}; ${UNCOMPRESSED_STREAM_REASON}`, 'whole');
     return { ...streamDataPath(why, 'pages'), ...(stagingBytes > 0 && { stagingBytes }) };
   };
   if (prepared.hasBitmaps)
     return streamDataPath(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
-  if (previousFailure !== null) return throughEngine(`${reason}; ${previousFailure}`);
+  if (previousFailure !== null) return pathThroughEngine(`${reason}; ${previousFailure}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
-    return throughEngine(reason);
+    return pathThroughEngine(reason);
   }
-  const withoutDedicated = (why: string): DataPath =>
-    throughEngine(`${reason}; no dedicated connection, because ${why}`);
+  const pathWithoutDedicated = (why: string): DataPath =>
+    pathThroughEngine(`${reason}; no dedicated connection, because ${why}`);
   const engineReason = reasonToUseEngine(prepared);
-  if (engineReason !== null) return withoutDedicated(engineReason);
+  if (engineReason !== null) return pathWithoutDedicated(engineReason);
   // A QEMU that paused the VM by itself resumes it when the connection breaks.
   if (!prepared.awaitsSwitchover)
-    return withoutDedicated('this QEMU does not let dwcp time the switchover');
+    return pathWithoutDedicated('this QEMU does not let dwcp time the switchover');
   if (offer.path !== 'stream' || offer.ticket === undefined) {
-    return withoutDedicated('the destination offers none');
+    return pathWithoutDedicated('the destination offers none');
   }
   return {
     ...streamDataPath(`${reason}; over a dedicated connection`, 'dedicated'),
@@ -135,7 +135,7 @@ const NEW_SWITCHOVER_MACHINE_VERSION = [11, 1] as const;
 const LEGACY_SWITCHOVER_ACK = 'migration.switchover-ack-legacy=on';
 
 /** True when QEMU lets dwcp decide when the VM pauses. */
-export function awaitsSwitchover(
+export function waitsForSwitchoverAck(
   capabilities: readonly string[],
   machine: string,
   args: readonly string[],

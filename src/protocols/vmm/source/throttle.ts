@@ -62,7 +62,7 @@ export class VcpuThrottle {
   }
 
   renew(): Effects {
-    return this.#phases.is('on') ? [SET_RENEWAL_TIMER, this.#throttle('renewal')] : [];
+    return this.#phases.is('on') ? [SET_RENEWAL_TIMER, this.#throttleEffect('renewal')] : [];
   }
 
   /** Lets the VM run at full speed for the rest of this migration. Idempotent. */
@@ -75,10 +75,10 @@ export class VcpuThrottle {
 
   #apply(): Effects {
     this.#phases.enter('applying');
-    return [this.#throttle('throttle')];
+    return [this.#throttleEffect('throttle')];
   }
 
-  #throttle(tag: ThrottleTag): ThrottleEffect {
+  #throttleEffect(tag: ThrottleTag): ThrottleEffect {
     return { type: 'throttle', tag, threads: this.#vcpuThreadIds, percent: this.#percent };
   }
 

@@ -14,7 +14,7 @@ import {
   type VmInput,
 } from '../procedure.ts';
 import { wouldStopChangeState } from '../restart/wanted.ts';
-import { homeOf } from './knowledge.ts';
+import { homeHostOf } from './knowledge.ts';
 
 type Phase = 'catchingUp' | 'awaitingExit' | 'placing' | 'registering';
 
@@ -32,18 +32,20 @@ const EXIT_TIMEOUT_MS = 5_000;
 const DEFINITION_WRITES_MAX = 3;
 
 export class AdmitDomainStart extends Procedure<Phase, void> {
-  readonly #question: DomainStartQuery;
+  readonly #startQuery: DomainStartQuery;
   #definitionWrites = 0;
   #yieldsToStop = false;
 
   constructor(question: DomainStartQuery, knowledge: HostKnowledge) {
     super(question.name, knowledge, TRANSITIONS);
-    this.#question = question;
+    this.#startQuery = question;
   }
 
   /** The periodic look at the domain may write the same definition first. */
   protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
-    return this.#definitionWrites < DEFINITION_WRITES_MAX ? this.#decide(false) : this.fail(error);
+    return this.#definitionWrites < DEFINITION_WRITES_MAX
+      ? this.#admitOrRefuse(false)
+      : this.fail(error);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
@@ -52,33 +54,33 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       case 'new':
         // An applied `prepare` is the quorum's word already, and the QEMU that it lets in cannot
         // run before the commit.
-        if (isPreparedDestination(this.#question, { self, ownership: log().get(this.vm) })) {
+        if (isPreparedDestination(this.#startQuery, { self, ownership: log().get(this.vm) })) {
           return this.succeed();
         }
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
-        return this.#decide(true);
+        return this.#admitOrRefuse(true);
       case 'awaitingExit':
         return input.type !== 'timeout' && this.knowledge.hasProcess(this.vm)
           ? []
-          : this.#decide(false);
+          : this.#admitOrRefuse(false);
       case 'placing':
-        return input.type === 'done' ? this.#decide(false) : [];
+        return input.type === 'done' ? this.#admitOrRefuse(false) : [];
       case 'registering':
         return input.type === 'done' ? this.succeed() : [];
     }
   }
 
-  #decide(mayWait: boolean): VmEffects<void> {
+  #admitOrRefuse(mayWait: boolean): VmEffects<void> {
     const { self, log, hasProcess } = this.knowledge;
-    const { uuid } = this.#question;
-    const vm = this.knowledge.domains.vmOf(uuid);
+    const { uuid } = this.#startQuery;
+    const vm = this.knowledge.domains.vmOfUuid(uuid);
     const spec = vm === null ? undefined : this.knowledge.domains.get(vm)?.spec;
     if (vm === null || spec === undefined) {
       const adopter = this.knowledge.domains.adopterOf(uuid) ?? self;
       return adopter === self ? this.succeed() : this.fail(beingAdoptedError(this.vm, adopter));
     }
-    const home = homeOf(spec, log().histories.get(vm));
+    const home = homeHostOf(spec, log().histories.get(vm));
     const isStarting = this.knowledge.domains.isStarting(vm);
     const facts: HookFacts = {
       self,
@@ -87,7 +89,7 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       definitionHost: home,
       isAgentStartingIt: isStarting,
     };
-    const verdict = hookVerdict(this.#question, facts);
+    const verdict = hookVerdict(this.#startQuery, facts);
     if (verdict.type === 'allow') return this.succeed();
     if (verdict.type === 'refuse') return this.fail(verdict.error);
     const unconfirmedRefusal = unconfirmedStartError(vm, log());

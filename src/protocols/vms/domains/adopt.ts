@@ -15,7 +15,7 @@ import {
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
-import { homeOf, type LoggedDomain } from './knowledge.ts';
+import { homeHostOf, type LoggedDomain } from './knowledge.ts';
 
 type Phase =
   | 'catchingUp'
@@ -62,13 +62,13 @@ export class AdoptDomain extends Procedure<Phase, void> {
         return this.#onDomainRead(input.domain, phase === 'reading');
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        return this.#guard(input.cluster.hosts.map(({ name }) => name));
+        return this.#guardOnAllHosts(input.cluster.hosts.map(({ name }) => name));
       }
       case 'guarding':
         // Read again: until now, libvirt could start the domain without asking.
         return this.enter('reading', { type: 'readDomain' });
       case 'attaching':
-        return this.enter('writing', { type: 'putDomain', domain: this.#loggedDomain() });
+        return this.enter('writing', { type: 'putDomain', domain: this.#domainToLog() });
       case 'writing':
         return this.succeed();
     }
@@ -77,7 +77,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
   #onDomainRead(local: LocalDomain | null, isGuarded: boolean): VmEffects<void> {
     const { vm, knowledge } = this;
     if (local === null) return this.fail(noSuchDomainError(vm, knowledge.self));
-    const refusal = this.#conflict(local);
+    const refusal = this.#conflictRefusal(local);
     if (refusal !== null) return this.fail(refusal);
     const isSame = local.uuid === this.#localDomain?.uuid;
     this.#localDomain = local;
@@ -87,7 +87,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
         ? this.fail(noSuchDomainError(vm, knowledge.self))
         : this.enter('surveying', { type: 'survey' });
     }
-    const domain = this.#loggedDomain();
+    const domain = this.#domainToLog();
     if (!local.isActive || knowledge.hasProcess(vm)) {
       return this.enter('writing', { type: 'putDomain', domain });
     }
@@ -95,7 +95,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
   }
 
   /** A host that misses the adoption would start its own old copy at its next boot. */
-  #guard(reachableHosts: readonly string[]): VmEffects<void> {
+  #guardOnAllHosts(reachableHosts: readonly string[]): VmEffects<void> {
     const { vm, knowledge } = this;
     assert(this.#localDomain !== null, 'the domain was found');
     const hosts = knowledge.log().hosts.list();
@@ -113,17 +113,17 @@ export class AdoptDomain extends Procedure<Phase, void> {
       type: 'askAll',
       hosts: reachableHosts,
       request,
-      isStrict: true,
+      failsOnAnyError: true,
     });
   }
 
-  #conflict({ uuid }: LocalDomain): DwcpError | null {
+  #conflictRefusal({ uuid }: LocalDomain): DwcpError | null {
     const { vm, knowledge } = this;
     const loggedDefinition = this.knowledge.domains.get(vm)?.spec;
     const conflictingVm =
       knowledge.isDefined(vm) && loggedDefinition?.uuid !== uuid
         ? vm
-        : this.knowledge.domains.vmOf(uuid);
+        : this.knowledge.domains.vmOfUuid(uuid);
     if (conflictingVm !== null && loggedDefinition?.uuid !== uuid) {
       const what = `cannot adopt "${vm}": the cluster's VM "${conflictingVm}" has the same ${conflictingVm === vm ? 'name, but not the same UUID' : 'UUID'}`;
       const hint = `Change it in libvirt, or remove that VM: dwcp vm undefine ${shellQuote(conflictingVm)}`;
@@ -137,14 +137,15 @@ export class AdoptDomain extends Procedure<Phase, void> {
       return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
     }
     if (loggedDefinition === undefined || this.#options.disksAreCurrent) return null;
-    if (homeOf(loggedDefinition, knowledge.log().histories.get(vm)) === knowledge.self) return null;
+    if (homeHostOf(loggedDefinition, knowledge.log().histories.get(vm)) === knowledge.self)
+      return null;
     const what = `"${vm}" is managed already, and last ran on another host`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: `If the definition and the disks on ${knowledge.self} are the ones to keep, add --disks-are-current.`,
     });
   }
 
-  #loggedDomain(): LoggedDomain {
+  #domainToLog(): LoggedDomain {
     assert(this.#localDomain !== null, 'the domain was found');
     const { uuid, xml, isSaved, autostart } = this.#localDomain;
     const options = this.#options;
@@ -243,7 +244,7 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
     const entry = knowledge.log().get(vm);
     const host =
       entry?.owner ??
-      (loggedDefinition && homeOf(loggedDefinition.spec, knowledge.log().histories.get(vm)));
+      (loggedDefinition && homeHostOf(loggedDefinition.spec, knowledge.log().histories.get(vm)));
     if (entry?.migration || this.knowledge.isMigrating(vm)) {
       const hint = 'Wait until the migration has ended, or cancel it.';
       return this.fail(new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is migrating`, { hint }));

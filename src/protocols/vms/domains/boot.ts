@@ -3,13 +3,13 @@ import type { DomainSpec } from '../../../ports/domains.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { unsharedWritableFiles, writtenFiles } from '../../libvirt/definition.ts';
-import { homeOf } from './knowledge.ts';
+import { unsharedWritableFiles, writableFilesOfSpec } from '../../libvirt/definition.ts';
+import { homeHostOf } from './knowledge.ts';
 
 /** The only host on which the domain can boot; null if all that it writes to is shared. */
 export function onlyBootableHost(spec: DomainSpec, history: VmHistory | null): string | null {
   if (!spec.isSaved && unsharedWritableFiles(spec).length === 0) return null;
-  return homeOf(spec, history) ?? spec.host;
+  return homeHostOf(spec, history) ?? spec.host;
 }
 
 /** Why the domain must not boot on `host`, or null. */
@@ -19,7 +19,7 @@ export function refusalToBoot(
   host: string,
   history: VmHistory | null,
 ): DwcpError | null {
-  const home = homeOf(spec, history);
+  const home = homeHostOf(spec, history);
   if (spec.isReplaced) return replacedDomainError(vm, home ?? spec.host);
   const [local] = spec.isSaved ? ['its saved memory'] : unsharedWritableFiles(spec);
   if (local !== undefined && home !== host) {
@@ -30,7 +30,7 @@ export function refusalToBoot(
   if (history.unreportedOn !== null && history.unreportedOn !== host) {
     return staleDomainError(vm, `the current disks of "${vm}" are on "${history.unreportedOn}"`);
   }
-  const files = writtenFiles(spec);
+  const files = writableFilesOfSpec(spec);
   for (const { file, formerFiles } of history.images) {
     const outdatedFile = files.find((each) => formerFiles.includes(each));
     if (outdatedFile === undefined || files.includes(file)) continue;

@@ -11,7 +11,7 @@ export interface DomainKnowledge {
   readonly hasLibvirt: () => boolean;
   readonly get: (vm: string) => LoggedDomain | null;
   /** The VM that has this UUID, or null. */
-  readonly vmOf: (uuid: string) => string | null;
+  readonly vmOfUuid: (uuid: string) => string | null;
   /** The host that has lately begun to adopt a domain of this UUID, or null. */
   readonly adopterOf: (uuid: string) => string | null;
   /** This agent has asked libvirt to start the domain, and waits for the answer. */
@@ -44,7 +44,7 @@ export interface ExpectDomainAction {
   readonly yieldsToStop: boolean;
 }
 
-export type DomainRead =
+export type DomainReadResult =
   | { readonly type: 'domainRead'; readonly domain: LocalDomain | null }
   | { readonly type: 'activeDomainsRead'; readonly domains: readonly ActiveDomain[] };
 
@@ -52,7 +52,7 @@ export type DomainRead =
  * A domain's home is the host where it last ran. That host's libvirt has the current definition,
  * and its disks the local files. Null if the log cannot tell.
  */
-export function homeOf({ host, epoch }: DomainSpec, history: VmHistory | null): string | null {
+export function homeHostOf({ host, epoch }: DomainSpec, history: VmHistory | null): string | null {
   if (history === null || history.lastEpoch <= epoch) return host;
   const { migratedFrom, ranEpoch, lastEpoch, lastOwner } = history;
   if (migratedFrom !== null || ranEpoch === lastEpoch) return lastOwner;

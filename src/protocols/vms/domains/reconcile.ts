@@ -19,7 +19,7 @@ import {
   type VmInput,
 } from '../procedure.ts';
 import { replacedDomainError } from './boot.ts';
-import { type DomainAction, homeOf } from './knowledge.ts';
+import { type DomainAction, homeHostOf } from './knowledge.ts';
 
 type Phase = 'reading' | 'catchingUp' | 'fixing';
 
@@ -56,7 +56,8 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     if (this.#isMigrating() || this.#appliedFixCount === FIXES_PER_RUN_MAX) return this.succeed();
     if (phase !== 'reading') return this.enter('reading', { type: 'readDomain' });
     assert(input.type === 'domainRead', 'a read is answered with the domain');
-    const fix = this.#replacementFix(input.domain) ?? (input.domain && this.#fixFor(input.domain));
+    const fix =
+      this.#fixForReplacedDomain(input.domain) ?? (input.domain && this.#fixFor(input.domain));
     if (fix === null) return this.succeed();
     if (!this.#hasCaughtUp) {
       this.#hasCaughtUp = true;
@@ -74,12 +75,12 @@ export class ReconcileDomain extends Procedure<Phase, void> {
   }
 
   /** A domain that was deleted and created again usually has the old one's disks and addresses. */
-  #replacementFix(local: LocalDomain | null): DomainAction | DwcpError | null {
+  #fixForReplacedDomain(local: LocalDomain | null): DomainAction | DwcpError | null {
     const { vm, knowledge } = this;
     const logged = knowledge.domains.get(vm);
     if (
       logged === null ||
-      homeOf(logged.spec, knowledge.log().histories.get(vm)) !== knowledge.self
+      homeHostOf(logged.spec, knowledge.log().histories.get(vm)) !== knowledge.self
     )
       return null;
     // A stopped libvirt lists no domains, which does not mean that they are gone.
@@ -100,7 +101,7 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     if (unconfirmedStartError(vm, knowledge.log()) !== null) return null;
     const { spec } = logged;
     const history = knowledge.log().histories.get(vm);
-    const home = homeOf(spec, history);
+    const home = homeHostOf(spec, history);
     const owner = knowledge.log().get(vm)?.owner;
     if (local.isActive && !knowledge.hasProcess(vm)) {
       // The agent died while libvirt was starting the domain.
@@ -132,9 +133,9 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     if (local.autostart) return { type: 'setAutostart', autostart: false };
     // Migrations go by the record, which may have replaced a lost one or missed an adoption.
     const { recordedSharedDisks = spec.sharedDisks } = local;
-    const isRecordCurrent =
+    const areSharedDisksRecorded =
       JSON.stringify(recordedSharedDisks) === JSON.stringify(spec.sharedDisks);
-    return isRecordCurrent ? null : { type: 'recordSharedDisks', spec };
+    return areSharedDisksRecorded ? null : { type: 'recordSharedDisks', spec };
   }
 }
 

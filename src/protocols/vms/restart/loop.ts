@@ -33,7 +33,11 @@ export type LoopInput = { readonly nowUs: number } & (
 export type LoopEffect =
   /** Both restarts are answered by `tried`. */
   | { readonly type: 'restartHere'; readonly vm: string }
-  | { readonly type: 'restartElsewhere'; readonly vm: string; readonly failedOn: readonly string[] }
+  | {
+      readonly type: 'restartElsewhere';
+      readonly vm: string;
+      readonly failedHosts: readonly string[];
+    }
   | { readonly type: 'giveUp'; readonly vm: string; readonly epoch: number }
   | { readonly type: 'waits'; readonly vm: string; readonly error: DwcpError };
 
@@ -42,7 +46,7 @@ interface RestartAttempts {
   dueUs: number;
   backoffUs: number;
   /** The hosts that could not boot the VM in this round. */
-  failedOn: readonly string[];
+  failedHosts: readonly string[];
 }
 
 type Phase = 'discoveringPeers' | 'idle' | 'trying';
@@ -65,7 +69,7 @@ export class RestartLoop {
   readonly #startedUs: number;
   readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'discoveringPeers');
   readonly #attempts = new Map<string, RestartAttempts>();
-  readonly #obstacles = new Map<string, DwcpError>();
+  readonly #lastFailureByVm = new Map<string, DwcpError>();
   /** The VM whose turn it is. */
   #currentVm: string | null = null;
   readonly #slowVms = new Set<string>();
@@ -77,18 +81,18 @@ export class RestartLoop {
   }
 
   /** The last failure of each VM that this host is trying to restart. */
-  get obstacles(): ReadonlyMap<string, DwcpError> {
-    return this.#obstacles;
+  get lastFailureByVm(): ReadonlyMap<string, DwcpError> {
+    return this.#lastFailureByVm;
   }
 
   step(input: LoopInput): readonly LoopEffect[] {
     const { nowUs } = input;
     if (this.#phases.is('discoveringPeers') && this.#hasDiscoveredPeers(nowUs))
       this.#phases.enter('idle');
-    const givenUp = this.#review(nowUs);
+    const giveUpEffects = this.#refreshRestartSchedule(nowUs);
     if (input.type === 'slow') this.#skipSlowVm(input.vm);
     const failures = input.type === 'tried' ? this.#onAttemptResult(input, nowUs) : [];
-    return [...givenUp, ...failures, ...this.#next(nowUs)];
+    return [...giveUpEffects, ...failures, ...this.#restartNextDueVm(nowUs)];
   }
 
   /**
@@ -104,37 +108,37 @@ export class RestartLoop {
     );
   }
 
-  #review(nowUs: number): readonly LoopEffect[] {
-    const dead = this.#knowledge.deadHosts();
+  #refreshRestartSchedule(nowUs: number): readonly LoopEffect[] {
+    const deadHosts = this.#knowledge.deadHosts();
     for (const [vm, { end }] of this.#attempts) {
-      if (this.#runEndToRestartHere(vm, dead)?.epoch === end.epoch) continue;
+      if (this.#runEndToRestartHere(vm, deadHosts)?.epoch === end.epoch) continue;
       this.#attempts.delete(vm);
-      this.#obstacles.delete(vm);
+      this.#lastFailureByVm.delete(vm);
     }
     return endedVms(this.#knowledge).flatMap((vm) => {
-      const end = this.#attempts.has(vm) ? null : this.#runEndToRestartHere(vm, dead);
-      return end === null ? [] : this.#schedule(vm, end, nowUs);
+      const end = this.#attempts.has(vm) ? null : this.#runEndToRestartHere(vm, deadHosts);
+      return end === null ? [] : this.#scheduleRestart(vm, end, nowUs);
     });
   }
 
   /** The end of the VM's last run, if it is up to this host to restart it. */
-  #runEndToRestartHere(vm: string, dead: readonly string[]): RunEnd | null {
+  #runEndToRestartHere(vm: string, deadHosts: readonly string[]): RunEnd | null {
     const knowledge = this.#knowledge;
     const end =
       isRestartWanted(vm, knowledge) && !knowledge.hasProcess(vm)
         ? lastRunEnd(vm, knowledge)
         : null;
     if (end === null || end.host === knowledge.self) return end;
-    const isOrphan = dead.includes(end.host) || !knowledge.log().hosts.has(end.host);
+    const isLastHostGone = deadHosts.includes(end.host) || !knowledge.log().hosts.has(end.host);
     // A VM that a dead host still owns needs fencing first.
-    const hasNoDeadOwner = !dead.includes(knowledge.log().get(vm)?.owner ?? '');
+    const hasNoDeadOwner = !deadHosts.includes(knowledge.log().get(vm)?.owner ?? '');
     const isLeader = knowledge.group().leader === knowledge.self;
-    return isOrphan && hasNoDeadOwner && isLeader && mayRestartElsewhere(vm, knowledge)
+    return isLastHostGone && hasNoDeadOwner && isLeader && mayRestartElsewhere(vm, knowledge)
       ? end
       : null;
   }
 
-  #schedule(vm: string, end: RunEnd, nowUs: number): readonly LoopEffect[] {
+  #scheduleRestart(vm: string, end: RunEnd, nowUs: number): readonly LoopEffect[] {
     const { epoch, ending, host } = end;
     const isOwnCrash = ending === 'crashed' && host === this.#knowledge.self;
     const crashes = isOwnCrash ? this.#countCrash(vm, epoch, nowUs) : 0;
@@ -143,7 +147,7 @@ export class RestartLoop {
       return [{ type: 'giveUp', vm, epoch }];
     }
     const dueUs = nowUs + (crashes === 0 ? 0 : INITIAL_BACKOFF_US * 2 ** (crashes - 1));
-    this.#attempts.set(vm, { end, dueUs, backoffUs: INITIAL_BACKOFF_US, failedOn: [] });
+    this.#attempts.set(vm, { end, dueUs, backoffUs: INITIAL_BACKOFF_US, failedHosts: [] });
     return [];
   }
 
@@ -154,7 +158,7 @@ export class RestartLoop {
     return this.#recentCrashes.filter((crash) => crash.vm === vm).length;
   }
 
-  #next(nowUs: number): readonly LoopEffect[] {
+  #restartNextDueVm(nowUs: number): readonly LoopEffect[] {
     const knowledge = this.#knowledge;
     if (!this.#phases.is('idle') || knowledge.isShuttingDown()) return [];
     // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
@@ -165,12 +169,15 @@ export class RestartLoop {
       )
       .sort(([, a], [, b]) => a.dueUs - b.dueUs);
     if (first === undefined) return [];
-    const [vm, { end, failedOn }] = first;
+    const [vm, { end, failedHosts }] = first;
     this.#phases.enter('trying');
     this.#currentVm = vm;
     const staysHere =
-      end.host === knowledge.self && (failedOn.length === 0 || !mayRestartElsewhere(vm, knowledge));
-    return [staysHere ? { type: 'restartHere', vm } : { type: 'restartElsewhere', vm, failedOn }];
+      end.host === knowledge.self &&
+      (failedHosts.length === 0 || !mayRestartElsewhere(vm, knowledge));
+    return [
+      staysHere ? { type: 'restartHere', vm } : { type: 'restartElsewhere', vm, failedHosts },
+    ];
   }
 
   #skipSlowVm(vm: string): void {
@@ -183,17 +190,17 @@ export class RestartLoop {
     if (!this.#slowVms.delete(vm)) this.#phases.enter('idle');
     const attempts = this.#attempts.get(vm);
     if (attempts === undefined) return [];
-    const isRoundOver = host === null && attempts.failedOn.length > 0;
-    attempts.failedOn =
-      host === null || error === null ? [] : [...new Set([...attempts.failedOn, host])];
+    const isRoundOver = host === null && attempts.failedHosts.length > 0;
+    attempts.failedHosts =
+      host === null || error === null ? [] : [...new Set([...attempts.failedHosts, host])];
     // That every host has had its turn says less than the last host's failure.
     if (isRoundOver) return [];
     const backoffMaxUs =
       error?.code === 'ERR_DWCP_NOT_MOUNTED' ? MOUNT_BACKOFF_MAX_US : BACKOFF_MAX_US;
     attempts.backoffUs = Math.min(backoffMaxUs, 2 * attempts.backoffUs);
     attempts.dueUs = Math.max(attempts.dueUs, nowUs + attempts.backoffUs);
-    if (error === null || error.message === this.#obstacles.get(vm)?.message) return [];
-    this.#obstacles.set(vm, error);
+    if (error === null || error.message === this.#lastFailureByVm.get(vm)?.message) return [];
+    this.#lastFailureByVm.set(vm, error);
     return [{ type: 'waits', vm, error }];
   }
 }

@@ -16,7 +16,7 @@ const GROUP_NAME_BYTES_MAX = 256;
 
 /** The magic numbers that start each kind of log file. None resembles zeros or plain text. */
 export const MAGIC_SEGMENT = 0x53574344;
-export const MAGIC_STATE = 0x56574344;
+export const MAGIC_VOTE = 0x56574344;
 export const MAGIC_SNAPSHOT = 0x50574344;
 
 export function writeFileHeader(

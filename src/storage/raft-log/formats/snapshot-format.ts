@@ -81,11 +81,11 @@ export function readReceivedCount(
 }
 
 function layoutOf(snapshot: Snapshot, headerBytes: number, seed: number): SnapshotLayout {
-  const receivedAt = roundUpToSector(headerBytes);
+  const receivedCountOffset = roundUpToSector(headerBytes);
   return {
     snapshot,
-    receivedCountOffset: receivedAt,
-    dataOffset: receivedAt + SECTOR_BYTES,
+    receivedCountOffset: receivedCountOffset,
+    dataOffset: receivedCountOffset + SECTOR_BYTES,
     crcSeed: seed,
   };
 }

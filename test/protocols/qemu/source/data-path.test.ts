@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  awaitsSwitchover,
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
   type PreparedDestinationFacts,
+  waitsForSwitchoverAck,
 } from '../../../../src/protocols/vmm/source/data-path.ts';
 
 const PLAIN: DataPathFacts = {
@@ -99,12 +99,12 @@ test('only a fast, unencrypted link gets a dedicated connection, and other links
 
 test('QEMU lets the agent control the switchover from version 8.1 on, until machine version 11.1', () => {
   const modern = ['events', 'switchover-ack'];
-  assert.equal(awaitsSwitchover(['events'], 'pc-q35-7.2', []), false, 'before 8.1');
-  assert.equal(awaitsSwitchover(modern, 'pc-q35-10.0', []), true);
-  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.0', []), true, 'also on 11.1');
-  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1', []), false);
-  assert.equal(awaitsSwitchover(modern, 'pc-i440fx-12.0', []), false);
-  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1-machine', []), false, 'as QMP names it');
+  assert.equal(waitsForSwitchoverAck(['events'], 'pc-q35-7.2', []), false, 'before 8.1');
+  assert.equal(waitsForSwitchoverAck(modern, 'pc-q35-10.0', []), true);
+  assert.equal(waitsForSwitchoverAck(modern, 'pc-q35-11.0', []), true, 'also on 11.1');
+  assert.equal(waitsForSwitchoverAck(modern, 'pc-q35-11.1', []), false);
+  assert.equal(waitsForSwitchoverAck(modern, 'pc-i440fx-12.0', []), false);
+  assert.equal(waitsForSwitchoverAck(modern, 'pc-q35-11.1-machine', []), false, 'as QMP names it');
   const args = ['-global', 'migration.switchover-ack-legacy=on'];
-  assert.equal(awaitsSwitchover(modern, 'pc-q35-11.1', args), true);
+  assert.equal(waitsForSwitchoverAck(modern, 'pc-q35-11.1', args), true);
 });

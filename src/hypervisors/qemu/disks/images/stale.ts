@@ -19,7 +19,7 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];
   });
   checkImagesCurrent(
-    ImageRecords.strict(dataDir).checked(vm),
+    ImageRecords.forStaleImageChecks(dataDir).checked(vm),
     texts.map((text) => resolve(text)),
   );
 }
@@ -29,7 +29,10 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
  * argument names, such as backing files.
  */
 export function refuseStaleProcess(dataDir: string, vm: string, pid: number): void {
-  checkImagesCurrent(ImageRecords.strict(dataDir).checked(vm), openFdPathsOf(pid) ?? []);
+  checkImagesCurrent(
+    ImageRecords.forStaleImageChecks(dataDir).checked(vm),
+    openFdPathsOf(pid) ?? [],
+  );
 }
 
 /**
@@ -38,5 +41,5 @@ export function refuseStaleProcess(dataDir: string, vm: string, pid: number): vo
  * them.
  */
 export function refuseStaleDestination(dataDir: string, pid: number): void {
-  checkImagesCurrent(ImageRecords.strict(dataDir), openFdPathsOf(pid) ?? [], ['left']);
+  checkImagesCurrent(ImageRecords.forStaleImageChecks(dataDir), openFdPathsOf(pid) ?? [], ['left']);
 }

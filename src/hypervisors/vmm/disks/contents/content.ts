@@ -21,10 +21,10 @@ export const fileFingerprintSchema: z.ZodType<FileFingerprint> = z.object({
 export type ContentComparison = 'equal' | 'different' | 'missing' | 'unproven' | 'unread';
 
 /** Smaller files are always hashed, which takes a fraction of a second. */
-const SMALL_FILE_BYTES = 256 * 2 ** 20;
+const SMALL_FILE_BYTES_MAX = 256 * 2 ** 20;
 const CHUNK_BYTES = 2 ** 20;
 /** File times are coarse, so a younger file could change again without getting a new time. */
-const SETTLED_FILE_AGE_MS = 1_000;
+const CACHEABLE_FILE_AGE_MS = 1_000;
 /**
  * Nothing shows that a device has changed, so its hash is kept only for a prompt retry, and only if
  * it took so long that somebody may have given up waiting.
@@ -65,22 +65,22 @@ export async function compareContent(
   if (found.samples !== sourceContent.samples) return 'different';
   if (found.stamp !== null && found.stamp === sourceContent.stamp) return 'equal';
   if (sourceContent.digest === null)
-    return differInInodeAtMost(found, sourceContent) ? 'equal' : 'unproven';
+    return haveSameSizeAndTimes(found, sourceContent) ? 'equal' : 'unproven';
   const digest = await hashBeforeDeadline(untilMs, digestOf(file, found));
   if (digest === null) return 'unread';
   return digest === sourceContent.digest ? 'equal' : 'different';
 }
 
 /** Some network file systems, such as SMB with `noserverino`, number their inodes on each host. */
-function differInInodeAtMost(
+function haveSameSizeAndTimes(
   { stamp: ownStamp }: InspectedFile,
-  { stamp: sourceContent }: FileFingerprint,
+  { stamp: sourceStamp }: FileFingerprint,
 ): boolean {
   const sizeAndTimes = (stamp: string): string => stamp.slice(stamp.indexOf(' '));
   return (
     ownStamp !== null &&
-    sourceContent !== null &&
-    sizeAndTimes(ownStamp) === sizeAndTimes(sourceContent)
+    sourceStamp !== null &&
+    sizeAndTimes(ownStamp) === sizeAndTimes(sourceStamp)
   );
 }
 
@@ -96,7 +96,7 @@ interface InspectedFile extends Omit<FileFingerprint, 'digest'> {
   /** Changes whenever the content may have. */
   readonly version: string;
   readonly isSmall: boolean;
-  readonly isSettled: boolean;
+  readonly isCacheable: boolean;
 }
 
 async function inspectFile(file: string): Promise<InspectedFile | null> {
@@ -106,14 +106,20 @@ async function inspectFile(file: string): Promise<InspectedFile | null> {
   // No program can set a file's change time, so a copy never has the same stamp.
   const stamp = `${ino} ${size} ${mtimeNs} ${ctimeNs}`;
   const version = `${dev} ${stamp}`;
-  const isSettled = Math.abs(Date.now() - Number(ctimeMs)) > SETTLED_FILE_AGE_MS;
+  const isCacheable = Math.abs(Date.now() - Number(ctimeMs)) > CACHEABLE_FILE_AGE_MS;
   const samples = samplesByVersion.get(version) ?? (await fingerprintOfImage(file));
   if (samples === null) return null;
   if (found.isBlockDevice())
-    return { samples, stamp: null, version: `${rdev} ${samples}`, isSmall: false, isSettled: true };
+    return {
+      samples,
+      stamp: null,
+      version: `${rdev} ${samples}`,
+      isSmall: false,
+      isCacheable: true,
+    };
   if (samplesByVersion.size >= CACHE_ENTRIES_MAX) samplesByVersion.clear();
-  if (isSettled) samplesByVersion.set(version, samples);
-  return { samples, stamp, version, isSmall: size <= SMALL_FILE_BYTES, isSettled };
+  if (isCacheable) samplesByVersion.set(version, samples);
+  return { samples, stamp, version, isSmall: size <= SMALL_FILE_BYTES_MAX, isCacheable };
 }
 
 /** Opens the file, because only that makes NFS ask its server. */
@@ -122,8 +128,8 @@ async function freshStatsOf(file: string): Promise<BigIntStats | null> {
   return withFile(file, 'r', (handle) => handle.stat({ bigint: true })).catch(() => null);
 }
 
-function digestOf(file: string, { version, stamp, isSettled }: InspectedFile): Promise<string> {
-  if (!isSettled) return hashFile(file);
+function digestOf(file: string, { version, stamp, isCacheable }: InspectedFile): Promise<string> {
+  if (!isCacheable) return hashFile(file);
   const cachedDigest = digestsByVersion.get(version);
   const isValid = cachedDigest !== undefined && performance.now() < cachedDigest.untilMs;
   const entry = isValid

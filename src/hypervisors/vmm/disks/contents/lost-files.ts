@@ -121,8 +121,8 @@ export function parseLostFiles(launch: Readonly<Record<string, unknown>>): reado
 }
 
 function findDeletedDescriptor(file: string, descriptors: readonly string[]): string | null {
-  const real = attempt(() => join(realpathSync(dirname(file)), basename(file)));
-  const link = `${real.ok ? real.value : file} (deleted)`;
+  const realPathOutcome = attempt(() => join(realpathSync(dirname(file)), basename(file)));
+  const link = `${realPathOutcome.ok ? realPathOutcome.value : file} (deleted)`;
   const found = descriptors.filter((path) => linkOf(path) === link);
   return found.length === 1 ? (found[0] as string) : null;
 }

@@ -13,7 +13,7 @@ import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { fileIdentityOf, isDevice, isOnNetworkStorage, mountIdOf } from '../../../image-files.ts';
 import { readStartTicks } from '../../../process-control.ts';
-import { readCommandLine, Settings } from '../../command-line.ts';
+import { OptionSettings, readCommandLine } from '../../command-line.ts';
 import { type DriveDefinition, deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../parse-options.ts';
@@ -95,18 +95,27 @@ export async function describeNamedFiles(
     ...readOnlyDiskFiles(inputs),
     ...unchangedBootFiles(inputs, warnings),
   ]) {
-    const openAs = lost.get(file) ?? null;
-    const isDeclared = declaredSharedFiles.includes(file) && openAs === null;
+    const openDescriptorPath = lost.get(file) ?? null;
+    const isDeclaredShared = declaredSharedFiles.includes(file) && openDescriptorPath === null;
     // Another host may be writing to a shared device, unless it is a backing file.
-    const mayChange = isDeclared && use !== 'backing' && isDevice(file);
+    const mayChange = isDeclaredShared && use !== 'backing' && isDevice(file);
     if (!file.startsWith('/') || lost.get(file) === null || mayChange) continue;
     const isShared =
-      openAs === null && (isDeclared || (await seemsShared(file, declaredSharedFiles)));
-    const content = await readFileFingerprint(openAs ?? file, isShared);
-    if (content !== null) namedFiles.push({ file, use, user, content, isDeclared, openAs });
+      openDescriptorPath === null &&
+      (isDeclaredShared || (await seemsShared(file, declaredSharedFiles)));
+    const content = await readFileFingerprint(openDescriptorPath ?? file, isShared);
+    if (content !== null)
+      namedFiles.push({
+        file,
+        use,
+        user,
+        content,
+        isDeclared: isDeclaredShared,
+        openAs: openDescriptorPath,
+      });
     else warnings.warn(`${file} is not compared with the destination's: the agent cannot read it`);
   }
-  expectComparison(namedFiles, inputs, warnings);
+  expectFileComparisonSupport(namedFiles, inputs, warnings);
   return { [NAMED_FILES_KEY]: namedFiles, [LOST_FILES_KEY]: [...lost.keys()] };
 }
 
@@ -127,7 +136,7 @@ export async function hashBootFiles(inputs: BootFileInputs): Promise<void> {
 }
 
 /** An older destination compares nothing, and cannot put a filter on a copied disk. */
-function expectComparison(
+function expectFileComparisonSupport(
   namedFiles: readonly NamedFile[],
   { drives, disks }: NamedFileInputs,
   warnings: WarningCollector,
@@ -138,11 +147,15 @@ function expectComparison(
     drives.every(({ medium }) => medium?.file !== file || medium.format !== format),
   );
   if (removedButOpenFile !== undefined)
-    warnings.expect(NAMED_FILES_KEY, `its replaced file ${removedButOpenFile.file}`, 'refuse');
+    warnings.expectDestinationSupport(
+      NAMED_FILES_KEY,
+      `its replaced file ${removedButOpenFile.file}`,
+      'refuse',
+    );
   else if (filteredDisk !== undefined)
-    warnings.expect(NAMED_FILES_KEY, `disk "${filteredDisk.name}"`, 'refuse');
+    warnings.expectDestinationSupport(NAMED_FILES_KEY, `disk "${filteredDisk.name}"`, 'refuse');
   else if (filesThatMustMatch.length > 0)
-    warnings.expect(
+    warnings.expectDestinationSupport(
       NAMED_FILES_KEY,
       'the check that its read-only files are the same there',
       'warn',
@@ -178,7 +191,7 @@ function readOnlyDiskFiles({
 /** QEMU reads these files at its start, and boots from them again whenever the guest reboots. */
 function bootFilesOfArgs({ args, workingDirectory }: BootFileInputs): readonly FileUse[] {
   return readCommandLine(args).flatMap(({ name, value }): readonly FileUse[] => {
-    const settings = Settings.read(value ?? '', name === 'fw_cfg' ? 'name' : 'type');
+    const settings = OptionSettings.read(value ?? '', name === 'fw_cfg' ? 'name' : 'type');
     const machineSetting = (key: string): string | null =>
       name === 'machine' || name === 'M' ? settings.get(key) : null;
     const toFileUses = (
@@ -222,9 +235,9 @@ function unchangedBootFiles(
 async function seemsShared(file: string, declaredSharedFiles: readonly string[]): Promise<boolean> {
   if (fileIdentityOf(file) === null || isDevice(file)) return false;
   if (isOnNetworkStorage(file)) return true;
-  const topLayerUse = await mountIdOf(file);
+  const mountId = await mountIdOf(file);
   const files = declaredSharedFiles.filter(
     (each) => fileIdentityOf(each) !== null && !isDevice(each),
   );
-  return topLayerUse !== null && (await Promise.all(files.map(mountIdOf))).includes(topLayerUse);
+  return mountId !== null && (await Promise.all(files.map(mountIdOf))).includes(mountId);
 }

@@ -40,7 +40,7 @@ export async function requireSameFiles(
   };
 }
 
-export async function warnOfOtherFirmware(
+export async function warnIfFirmwareDiffers(
   launch: GuestDescription['launch'],
   warnings: WarningCollector,
 ): Promise<void> {

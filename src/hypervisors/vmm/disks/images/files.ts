@@ -36,7 +36,7 @@ export const IMAGE_FILES: ImageFiles = {
   writtenMs: (file) => statSync(file).mtimeMs,
   inodeOf,
   isOnNetworkStorage,
-  whyCannotCreate: pathObstacle,
+  whyCannotCreate: unusableImagePathReason,
   freeSpaceFor,
   sample: (files, done) => completeFromPromise(() => sampleImages(files), done),
   create: (file) => appendFileSync(file, '', { mode: 0o600 }),
@@ -59,7 +59,7 @@ function inodeOf(file: string): string | null {
   return stat?.isFile() ? String(stat.ino) : null;
 }
 
-function pathObstacle(file: string, isOperatorsPath: boolean): string | null {
+function unusableImagePathReason(file: string, isOperatorsPath: boolean): string | null {
   if (isOperatorsPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
     return 'there is no such directory';
   }

@@ -49,9 +49,9 @@ export function realDiskHost(host: ImageHost): DiskHost {
       return readySignalSender;
     },
     awaitReadySignal: (lane, done) => {
-      const readySignalSender = new SurveyReceiver(lane, 0);
-      completeFromPromise(async () => void (await readySignalSender.awaitComplete()), done);
-      return readySignalSender;
+      const readySignalReceiver = new SurveyReceiver(lane, 0);
+      completeFromPromise(async () => void (await readySignalReceiver.awaitComplete()), done);
+      return readySignalReceiver;
     },
   };
 }
@@ -64,7 +64,7 @@ export function realProcessDisks(pid: number, runDirectory: string): ProcessDisk
   const socketPath = join(runDirectory, 'nbd');
   return {
     socketPath,
-    hasSocket: () => existsSync(socketPath),
+    hasNbdSocket: () => existsSync(socketPath),
     openFiles: () => openFdPathsOf(pid) ?? [],
   };
 }

@@ -82,10 +82,10 @@ function openRaw(file: string, sizeBytes: number, isWritable: boolean, key: Dige
 async function closeImageAndServer(
   image: DiskImage,
   server: Qcow2Server,
-  flushes: boolean,
+  shouldFlush: boolean,
 ): Promise<void> {
   try {
-    await image.close({ flushes });
+    await image.close({ flushes: shouldFlush });
     await server.closeImage();
   } catch (error) {
     await server.end();

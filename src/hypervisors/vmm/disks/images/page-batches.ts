@@ -10,7 +10,7 @@ import {
   type NativeRegion,
 } from '../../../../native.ts';
 import type { PageSendCounters, PageSender, SendEvent } from '../../../../ports/transport.ts';
-import type { Lane } from '../../../../ports/vmm/disk-host.ts';
+import type { DiskTransferOptions } from '../../../../ports/vmm/disk-host.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { formatBytes } from '../../../../util/units.ts';
 import { PAGE_BYTES } from '../../memory.ts';
@@ -28,7 +28,7 @@ export class PageBatches {
   #wakeWaiter: () => void = () => {};
   #error: DwcpError | null = null;
 
-  constructor({ link, ...name }: Lane, pageCount: number) {
+  constructor({ link, ...name }: DiskTransferOptions, pageCount: number) {
     this.#pageCount = pageCount;
     this.region = reserveSparseRegion(pageCount);
     this.#sender = link.sendPages({ ...name, region: this.region }, (event) =>
@@ -60,7 +60,7 @@ export class PageBatches {
   }
 
   /** Frees the memory of a batch that is not in flight. */
-  drop(pages: NativePageSet): void {
+  freeBatch(pages: NativePageSet): void {
     this.#batchesFreed = this.#batchesFreed
       .then(() => (this.#error === null ? dropPages(this.region, pages) : undefined))
       .catch((error: unknown) => {
@@ -93,7 +93,7 @@ export class PageBatches {
   #onSendEvent(event: SendEvent): void {
     if (event.type === 'failed') this.#error ??= event.error;
     const writtenBatch = this.#error === null ? this.#inFlightBatches.shift() : undefined;
-    if (writtenBatch !== undefined) this.drop(writtenBatch);
+    if (writtenBatch !== undefined) this.freeBatch(writtenBatch);
     this.#wakeWaiter();
   }
 

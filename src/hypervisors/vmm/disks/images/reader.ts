@@ -8,7 +8,11 @@ import {
   openDiskReader,
 } from '../../../../native.ts';
 import type { PageSendCounters } from '../../../../ports/transport.ts';
-import type { DiskReader, Lane, WantedBlocks } from '../../../../ports/vmm/disk-host.ts';
+import type {
+  BlockSelection,
+  DiskReader,
+  DiskTransferOptions,
+} from '../../../../ports/vmm/disk-host.ts';
 import type { OutgoingDisk } from '../../../../ports/vmm/disk-parameters.ts';
 import { BLOCK_BYTES, blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, DwcpError } from '../../../../util/errors.ts';
@@ -23,9 +27,9 @@ const INDEX_CAPACITY_BYTES = { min: 2 ** 30, perUsedByte: 4 };
 
 export class NbdReader implements DiskReader {
   sentPages = 0;
-  seenBytes = 0;
+  scannedBytes = 0;
   readonly #outgoingDisk: OutgoingDisk;
-  readonly #lane: Lane;
+  readonly #lane: DiskTransferOptions;
   readonly #socketPath: string;
   readonly #hashSecret: Uint8Array;
   readonly #batches: PageBatches;
@@ -34,7 +38,7 @@ export class NbdReader implements DiskReader {
   #survey: DiskSurvey | null = null;
   #reader: NativeDiskReader | null = null;
 
-  constructor(outgoing: OutgoingDisk, lane: Lane, socketPath: string) {
+  constructor(outgoing: OutgoingDisk, lane: DiskTransferOptions, socketPath: string) {
     const { disk, offer } = outgoing;
     this.#outgoingDisk = outgoing;
     this.#lane = lane;
@@ -62,7 +66,7 @@ export class NbdReader implements DiskReader {
     }, done);
   }
 
-  read(exportName: string, wantedBlocks: WantedBlocks, done: Completion<void>): void {
+  read(exportName: string, wantedBlocks: BlockSelection, done: Completion<void>): void {
     completeFromPromise(() => this.#read(exportName, wantedBlocks), done);
   }
 
@@ -91,7 +95,7 @@ export class NbdReader implements DiskReader {
     this.#batches.close();
   }
 
-  async #read(exportName: string, wantedBlocks: WantedBlocks): Promise<void> {
+  async #read(exportName: string, wantedBlocks: BlockSelection): Promise<void> {
     this.#batches.check();
     const { region } = this.#batches;
     const { min, max, perUsedByte } = BATCH_BYTES;
@@ -109,12 +113,12 @@ export class NbdReader implements DiskReader {
       for (let scannedBytes = batchBytes; scannedBytes >= batchBytes; ) {
         const batch = await this.#batches.begin();
         scannedBytes = await reader.next(batch, batchBytes);
-        this.seenBytes += scannedBytes;
-        if (wantedBlocks.kind === 'index') this.#batches.drop(batch);
+        this.scannedBytes += scannedBytes;
+        if (wantedBlocks.kind === 'index') this.#batches.freeBatch(batch);
         else this.#send(batch);
       }
     } finally {
-      this.seenBytes = 0;
+      this.scannedBytes = 0;
       reader.close();
     }
   }

@@ -77,7 +77,7 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   /** For the checks before a VM runs: an image that cannot be examined may be a stale one. */
-  static strict(dataDir: string): ImageRecords {
+  static forStaleImageChecks(dataDir: string): ImageRecords {
     return new ImageRecords(dataDir, {
       ...THIS_HOST,
       identityOf: fileIdentityOrThrow,
@@ -112,13 +112,13 @@ export class ImageRecords implements ImageRecordStore {
   all(): readonly StoredRecord[] {
     // One VM's damaged record must not stop the others.
     return listRecordFiles(this.#host.files, this.#directory).flatMap((vm) =>
-      newestFirst(this.#examine(vm)),
+      newestFirst(this.#readRecordsOf(vm)),
     );
   }
 
   /** Throws if a record is unreadable, because it may say that an image is out of date. */
   of(vm: string): readonly StoredRecord[] {
-    const reads = this.#examine(vm);
+    const reads = this.#readRecordsOf(vm);
     for (const read of reads) if (read.type === 'unreadable') throw read.error;
     return newestFirst(reads);
   }
@@ -129,11 +129,11 @@ export class ImageRecords implements ImageRecordStore {
     return this;
   }
 
-  #examine(vm: string): readonly RecordRead<StoredRecord>[] {
-    return this.#pathsOf(vm).map((path) => this.#read(path));
+  #readRecordsOf(vm: string): readonly RecordRead<StoredRecord>[] {
+    return this.#recordPathsOf(vm).map((path) => this.#read(path));
   }
 
-  #pathsOf(vm: string): readonly string[] {
+  #recordPathsOf(vm: string): readonly string[] {
     const directory = this.directoryOf(vm);
     return listRecordFiles(this.#host.files, directory)
       .filter((name) => name.endsWith(RECORD_SUFFIX))
@@ -156,7 +156,8 @@ export class ImageRecords implements ImageRecordStore {
     const { listedVms, imageByRecordPath } = this.#index;
     for (const vm of listRecordFiles(this.#host.files, this.#directory)) {
       if (listedVms.has(vm) && !this.#host.rescansKnownVms) continue;
-      for (const path of this.#pathsOf(vm)) if (!imageByRecordPath.has(path)) this.#read(path);
+      for (const path of this.#recordPathsOf(vm))
+        if (!imageByRecordPath.has(path)) this.#read(path);
       listedVms.add(vm);
     }
   }
@@ -186,7 +187,7 @@ export class ImageRecords implements ImageRecordStore {
     // First, because a write that fails may still have replaced the file.
     this.#index.imageByRecordPath.set(path, null);
     this.#host.files.write(path, this.#textOf(record), 'durable');
-    this.#removeOlder([record]);
+    this.#removeSupersededRecords([record]);
   }
 
   writeAll(records: readonly ImageRecord[], done: Completion<void>): Closable {
@@ -208,7 +209,7 @@ export class ImageRecords implements ImageRecordStore {
         close();
         done(outcome);
       };
-    const finish = continueWith(() => this.#removeOlder(records), true);
+    const finish = continueWith(() => this.#removeSupersededRecords(records), true);
     // A power loss must not leave a record whose name is durable before its content.
     const rename = continueWith(() => {
       for (const path of paths) {
@@ -239,7 +240,7 @@ export class ImageRecords implements ImageRecordStore {
     return JSON.stringify(schema.parse({ ...record, identity }));
   }
 
-  #removeOlder(records: readonly ImageRecord[]): void {
+  #removeSupersededRecords(records: readonly ImageRecord[]): void {
     const currentPaths = records.map((record) => this.#pathOf(record));
     for (const { path } of this.recordsOfFiles(records.map(({ file }) => file)))
       if (!currentPaths.includes(path)) this.#removeFile(path, 'durable');

@@ -19,7 +19,7 @@ import {
 } from '../../../../native.ts';
 import { PAGE_HASH_BYTES } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
-import type { Lane } from '../../../../ports/vmm/disk-host.ts';
+import type { DiskTransferOptions } from '../../../../ports/vmm/disk-host.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { PAGE_BYTES } from '../../memory.ts';
 import { PageBatches } from './page-batches.ts';
@@ -39,7 +39,7 @@ export class SurveySender {
   readonly #batches: PageBatches;
   readonly #diskPages: number;
 
-  constructor(lane: Lane, diskPages: number) {
+  constructor(lane: DiskTransferOptions, diskPages: number) {
     this.#batches = new PageBatches(lane, surveyPageCount(diskPages));
     this.#diskPages = diskPages;
   }
@@ -49,7 +49,7 @@ export class SurveySender {
    * `secret`. If `secret` is null, it only computes the digests with which the copy is later
    * verified.
    */
-  async scan(image: DiskImage, secret: Uint8Array | null): Promise<void> {
+  async scanAndSendHashes(image: DiskImage, secret: Uint8Array | null): Promise<void> {
     const hashes = this.#batches.region;
     for (let firstPage = 0; firstPage < this.#diskPages; ) {
       const nonZeroPages = await this.#batches.begin();
@@ -78,7 +78,7 @@ export class SurveyReceiver {
   readonly #receiver: PageReceiver;
   #error: DwcpError | null = null;
 
-  constructor({ link, transferId, epoch, digestKey }: Lane, diskPages: number) {
+  constructor({ link, transferId, epoch, digestKey }: DiskTransferOptions, diskPages: number) {
     this.#hashes = createSparseRegion(surveyPageCount(diskPages));
     this.#writtenPages = createPageSet(surveyPageCount(diskPages));
     this.#receiver = link.receivePages(

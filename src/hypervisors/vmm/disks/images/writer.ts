@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { DISK_SECRET_BYTES, type DiskContentIndex } from '../../../../native.ts';
 import type { Digests } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
-import type { DiskWriter, Lane } from '../../../../ports/vmm/disk-host.ts';
+import type { DiskTransferOptions, DiskWriter } from '../../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../../ports/vmm/disk-parameters.ts';
 import { totalPageCount } from '../../../../protocols/migration/digest-runs.ts';
 import { blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
@@ -18,7 +18,7 @@ export class ImageWriter implements DiskWriter {
   readonly #secret = randomBytes(DISK_SECRET_BYTES);
   readonly #openImage: OpenImage;
   readonly #pageCount: number;
-  #lane: Lane | null = null;
+  #lane: DiskTransferOptions | null = null;
   #receiver: PageReceiver | null = null;
   #contentIndex: DiskContentIndex | null = null;
   #surveySender: SurveySender | null = null;
@@ -32,20 +32,23 @@ export class ImageWriter implements DiskWriter {
     this.#pageCount = blockCountOf(disk);
   }
 
-  receive(lane: Lane, onFailure: (error: DwcpError) => void): void {
+  receive(lane: DiskTransferOptions, onFailure: (error: DwcpError) => void): void {
     const { link, transferId, epoch, digestKey } = lane;
     const { image } = this.#openImage;
     const transfer = { transferId, epoch, digestKey, region: image.writeRegion() };
     this.#lane = lane;
     this.#receiver = link.receivePages(transfer, ({ error }) => onFailure(error));
-    this.#contentIndex = image.contents(this.#secret);
+    this.#contentIndex = image.createContentIndex(this.#secret);
     link.shareDisk?.(this.#contentIndex);
   }
 
   sendBlockHashes(hasHashes: boolean, done: Completion<void>): void {
     completeFromPromise(async () => {
-      this.#surveySender = new SurveySender(this.#lane as Lane, this.#pageCount);
-      await this.#surveySender.scan(this.#openImage.image, hasHashes ? this.#secret : null);
+      this.#surveySender = new SurveySender(this.#lane as DiskTransferOptions, this.#pageCount);
+      await this.#surveySender.scanAndSendHashes(
+        this.#openImage.image,
+        hasHashes ? this.#secret : null,
+      );
       await this.#surveySender.end();
     }, done);
   }
