@@ -31,7 +31,7 @@ test('a connected host that runs the first release is shown as older and alive, 
   assert.deepEqual({ health, isOlder }, { health: 'alive', isOlder: true });
 });
 
-test('only a host of a release before 0.2.0 prevents a restore', () => {
+test('restoring a backup is blocked only by hosts older than 0.2.0, which would start restored VMs unconfirmed', () => {
   const members = [seen(null, true), seen('0.1.0'), seen('0.2.0'), seen('0.10.0'), seen(null)];
   assert.deepEqual(members.map(startsUnconfirmedVms), [true, true, false, false, false]);
 });

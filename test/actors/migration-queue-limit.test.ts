@@ -5,7 +5,7 @@ import { MigrationQueue } from '../../src/actors/node/migrations/queue.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import { succeeded } from '../../src/util/errors.ts';
 
-test('a new bandwidth limit for a queued migration is answered only once it is stored', () => {
+test("a request to change a queued migration's bandwidth limit returns only after the new limit is stored", () => {
   const writes: Parameters<Storage['put']>[] = [];
   const storage: Pick<Storage, 'put'> = { put: (...write) => void writes.push(write) };
   const view = {

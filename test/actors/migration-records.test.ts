@@ -22,11 +22,11 @@ function storeAndLoad(value: OutgoingRecord): OutgoingRecord {
   return decodeOutgoing({ key: 'outgoing/abcdef012345', value: stored });
 }
 
-test('an outgoing record without options, as earlier releases wrote it, still opens', () => {
+test("an outgoing migration's record without options, as earlier releases wrote it, can still be loaded", () => {
   assert.deepEqual(storeAndLoad(WITHOUT_OPTIONS), WITHOUT_OPTIONS);
 });
 
-test("an outgoing record keeps the options, but not a caller's other properties", () => {
+test("an outgoing migration's record stores the migration options, and drops unknown properties passed with them", () => {
   const asked = { to: 'b', maxBandwidth: 1000, throttlePercentMax: 50, allowPostcopy: true };
   const withTicket = { ...asked, ticket: 1n };
   const loaded = storeAndLoad({ ...WITHOUT_OPTIONS, asked: withTicket });

@@ -156,7 +156,7 @@ describe('the ownership actor', () => {
     await stop(owner);
   });
 
-  it('fails a command with a timeout while its boot record is not applied, and lets a command without one wait', async () => {
+  it('holds commands until its boot record is applied, and fails only those whose timeout expires meanwhile', async () => {
     const owner = await startOwner();
     const patient = propose(owner, register);
     const hasty = await propose(owner, register, 5);

@@ -135,7 +135,7 @@ describe('a Raft message is refused', () => {
     assert.match(refusal({ snapshotChunk: chunk }), /chunk of 2 bytes at 8/);
   });
 
-  it('only with a protocol error, never an exception, for random or mutated bytes', () => {
+  it('with a protocol error, not an exception, if random or mutated bytes make it invalid', () => {
     let refused = 0;
     const inspect = (frame: Uint8Array): void => {
       let envelope: dwcp.IEnvelope;

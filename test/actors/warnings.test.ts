@@ -19,7 +19,7 @@ function asking(): { reports: ReceivedWarnings; launch: Readonly<Record<string, 
   };
 }
 
-test('a VM feature that an older destination ignores causes a refusal or a warning, as the source specified', () => {
+test('if an older destination would drop a VM feature, the source refuses or warns, depending on the feature', () => {
   const { reports } = asking();
   assert.deepEqual(reports.receiveReport({ prepareReply: {} }), [
     'from the source',
@@ -28,7 +28,7 @@ test('a VM feature that an older destination ignores causes a refusal or a warni
   assert.match(reports.refusal?.message ?? '', /would lose its limits$/);
 });
 
-test("a destination's later notes replace its earlier ones, and each warning is reported only once", () => {
+test("the source keeps only the destination's latest note on a topic, and reports each migration warning once", () => {
   const { reports, launch } = asking();
   const destination = new WarningCollector();
   const report = (envelope: Parameters<typeof addWarnings>[0]): readonly string[] => {

@@ -23,14 +23,14 @@ function listedState({ log, known }: Scene) {
   return vms.find(({ name }) => name === 'v')?.state;
 }
 
-test('a VM that its owner does not list is stopped only once its run is known to have ended', () => {
+test('a VM that its owner does not report is listed as unknown, and as stopped once it is known to have exited', () => {
   const scene = ranOnB();
   assert.equal(listedState(scene), 'unknown');
   scene.pendingEnds.set('v', { host: 'b', epoch: 1, ending: 'hostDown', bootId: null });
   assert.equal(listedState(scene), 'stopped');
 });
 
-test('a VM that was claimed from a fenced host is stopped, but one that a recovery left may run', () => {
+test('a VM is listed as stopped after a claim from a fenced host, but as unknown after a forced cluster recovery', () => {
   const states = ['operator', RECOVERY_OPERATOR].map((operator) => {
     const scene = ranOnB();
     assert.ok(scene.log.apply({ type: 'claim', vm: 'v', epoch: 1, host: 'a', operator }).ok);

@@ -177,7 +177,7 @@ test('/health lists the node and its peers, and a port in use fails with ERR_DWC
   }
 });
 
-test('metrics report convicted and suspected hosts, a stuck cluster and a running plan', async (t) => {
+test('metrics report proven and suspected Byzantine hosts, a stuck cluster and a running migration plan', async (t) => {
   const node = new FakeNode();
   const voters = [...'abcdefg'];
   // The series is derived from the problem's text, so take that text from the real engine.

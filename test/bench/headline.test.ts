@@ -65,7 +65,7 @@ test("benchmark contenders run in turns, a competitor's fastest tuning is used, 
   ]);
 });
 
-test('the private RAM case reports the worse of its encrypted and unencrypted runs, and the missed targets of both', () => {
+test('the private RAM benchmark reports the worse of its encrypted and unencrypted runs, and the missed targets of both', () => {
   const of = caseOf('private-ram', WORKLOAD);
   const keys = of.matches.flatMap(({ ours, peers }) => [
     ours,
@@ -123,7 +123,7 @@ test('each benchmark case is judged against its first competitor, and reports it
   ]);
 });
 
-test('a missed time target stays missed whatever the best-case baseline (floor) measures, and the ratio to it is computed per round', () => {
+test("a benchmark reports dwcp's ratio to the best-case baseline per run, without changing which targets are missed", () => {
   const of = caseOf('unencrypted', WORKLOAD);
   const [{ ours, peers } = assert.fail()] = of.matches;
   const runsOf = (side: Contender, times: readonly number[]): SideRuns => {
@@ -149,7 +149,7 @@ test('a missed time target stays missed whatever the best-case baseline (floor) 
   assert.doesNotMatch(downtime, /floor/);
 });
 
-test('four benchmark cases have a best-case baseline (floor), each including the costs that its settings imply', () => {
+test("a benchmark's best-case baseline includes compression and encryption only if the benchmark case uses them", () => {
   const costs = CASE_NAMES.flatMap((name) =>
     caseOf(name, { ...WORKLOAD, encryptions: ['on'] })
       .matches.flatMap(({ ours }) => floorsOf(ours, 'on'))

@@ -24,7 +24,7 @@ test('the demo uses KVM where it works, and gives the reason when it falls back'
   assert.equal(await chosen('hardware', { accel: 'tcg' }), 'linux under tcg: null');
 });
 
-test('--accel auto emulates Linux if the demo needs Linux and Linux does not boot under KVM', async () => {
+test('--accel auto falls back to TCG if the demo needs a Linux guest and Linux does not boot under KVM', async () => {
   for (const options of [{ disk: true }, { prefersLinux: true }]) {
     assert.match(await chosen('paravirtual', options), /^linux under tcg: Linux does not boot/);
   }

@@ -31,7 +31,7 @@ test('the phases after pre-copy are shown with plain names and without stale rat
   );
 });
 
-test('the dry run of a VM with a copied disk does not say that its devices were not checked', () => {
+test('the dry run output for a VM with a copied disk lists data path, disk, size and time, with no warning', () => {
   const check: MoveCheck = {
     guest: 'vm',
     from: 'a',

@@ -16,7 +16,7 @@ test('the addon and the helper programs need no more than glibc 2.34', () => {
   assert.deepEqual(unmetNeeds(names.map((name) => join(directory, name))), []);
 });
 
-test('the dependency check detects the newer glibc that libgcc needs and the libtinfo that bash needs', () => {
+test("the package's dependency check flags binaries that need glibc 2.35 or an extra library such as libtinfo", () => {
   const libgcc = execFileSync('g++', ['-print-file-name=libgcc_s.so.1'], { encoding: 'utf8' });
   assert.match(String(unmetNeeds([libgcc.trim(), '/bin/bash'])), /GLIBC_2\.35.*needs libtinfo/);
 });

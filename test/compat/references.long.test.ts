@@ -8,7 +8,7 @@ import { releaseProgram } from './release.ts';
 
 const MIB = 2 ** 20;
 
-test('a VM with a shared disk migrates to and from 5b17db69, and skips pages found on disk only with --disks auto', async (t) => {
+test('in migrations to and from release 5b17db69, pages that match a shared disk are skipped only with --disks auto', async (t) => {
   const program = releaseProgram('5b17db69');
   if (typeof program !== 'string') return t.skip(program.whyNot);
   const group = await Group.fresh({

@@ -4,7 +4,7 @@ import { until } from '../util/until.ts';
 import { Group, HOSTS, type Host } from './group.ts';
 import { releaseProgram } from './release.ts';
 
-test('a rolling upgrade from release 5b17db69 adds desired VM states, and starts no stopped VM', async (context) => {
+test('after a rolling upgrade from release 5b17db69, the cluster knows which VMs should run, and starts no stopped VM', async (context) => {
   const program = releaseProgram('5b17db69');
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.fresh();

@@ -97,14 +97,14 @@ async function openMigration(t: TestContext) {
   };
 }
 
-test("the bitmap of writes since a disk's arrival is ignored once it is disabled", async () => {
+test('the dirty bitmap that tracks writes since a disk migrated in is not used once it has been disabled', async () => {
   await vm.addHomeBitmap(await findDisk(), 2);
   assert.equal((await findDisk()).recordedEpoch, 2);
   await qmp.ask('block-dirty-bitmap-disable', { node: 'disk0', name: 'dwcp-home-2-vda' });
   assert.equal((await findDisk()).recordedEpoch, null);
 });
 
-test("the bitmap of writes since a disk's arrival is ignored once an external snapshot covers its node", async () => {
+test('the dirty bitmap that tracks writes since a disk migrated in is not used after an external snapshot', async () => {
   await vm.addHomeBitmap(await findDisk(), 2);
   assert.equal((await findDisk()).recordedEpoch, 2);
   await qmp.ask('blockdev-snapshot-sync', {

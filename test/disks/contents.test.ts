@@ -47,7 +47,7 @@ test("a file's hash is cached, and recomputed after a write that preserves its s
   assert.equal(await compareContent(other, content, soon()), 'different');
 });
 
-test('the cached samples of a shared file are discarded when the file changes', async (t) => {
+test('a write to a shared file invalidates its cached fingerprint, so the file then compares as different', async (t) => {
   const file = sparse('sampled', 2 ** 10);
   const later = Date.now() + 5_000;
   t.mock.method(Date, 'now', () => later);
@@ -71,7 +71,7 @@ test('a huge shared file is not hashed, and matches only the same file, not a co
   assert.equal(await compareContent(join(directory, 'none'), content, soon()), 'missing');
 });
 
-test('a QEMU image name resolves to its file if it has exactly one local file, and is otherwise left unchanged', () => {
+test('a json: or blkdebug: image name resolves to a path only if exactly one local file underlies the image', () => {
   const luks = json({ driver: 'luks', 'key-secret': 'k', file: FILE });
   const debug = json({ driver: 'raw', file: { driver: 'blkdebug', image: FILE } });
   for (const name of ['/a', 'blkdebug:/rules:/a', luks, debug]) {

@@ -53,7 +53,7 @@ test('one line is logged for memory and for each disk that differs, with the fir
   ]);
 });
 
-test('a differing page beyond those that the destination lists is logged as a page range', () => {
+test("if the destination's list of differing pages is truncated, an unlisted difference is logged as a page range", () => {
   assert.deepEqual(linesOn([7, MEMORY_PAGES + 50], 1), [
     'the memory of VM differs on b, first in page 7 (byte 28672)',
     'disk "vda" of VM differs on b, first among pages 0 to 99',

@@ -173,7 +173,7 @@ test("a renamed backing file and a CD image that differs on the destination are 
   assert.ok((await read('own', 'seed')).equals(disc));
 });
 
-test("replaced firmware migrates from the VM's memory with a warning, but a differing fw_cfg file is refused", async () => {
+test('a VM whose firmware file was replaced migrates with its loaded firmware, but a differing fw_cfg file is refused', async () => {
   const halting = Buffer.alloc(65_536, 0xf4);
   writeFileSync(at('a', 'code.fd'), halting);
   writeFileSync(at('a', 'config'), 'one');

@@ -88,7 +88,7 @@ describe("the destination's disk state machine", () => {
     assert.deepEqual(outcomes, [FULL]);
   });
 
-  it('resumes the VM only after its image records are stored, and a later discard does not change them', () => {
+  it('resumes the VM only after its image records are stored, and keeps the records if the VM is then discarded', () => {
     const { step, done } = loaded();
     assert.deepEqual(step({ type: 'arrive', takeover: 'resume' }), ['settleRecords']);
     assert.deepEqual(done('settleRecords', FULL), ['notArrived ERR_DWCP_STORAGE']);

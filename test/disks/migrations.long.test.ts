@@ -193,7 +193,7 @@ test('progress includes disk bytes, a retry reuses a cancelled copy, and a disk 
   assert.deepEqual(await basesOfTop(), []);
 });
 
-test('images from an earlier stay receive only the differences, and guest writes during a held migration survive', async () => {
+test('a VM that returns to a former host sends only disk differences, and loses no write made while awaiting cutover', async () => {
   assertLittleSent(...Object.values(await migrate('b', { cutoverAt: Date.now() + 3_000 })));
   const { count } = await monitor(inspectVm);
   // The guest reads each of its 32 sectors before it writes that sector again.

@@ -58,7 +58,7 @@ for (const [name, files, expected] of [
   });
 }
 
-test('a newer overlay in a directory that the VM definition names is found, also for a libvirt domain', async (t) => {
+test("a qcow2 overlay newer than a VM's disk is detected and refused in any directory that the VM definition names", async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
   t.after(() => rmSync(root, { recursive: true }));
   const [disk, snapshots] = [join(root, 'disk'), join(root, 'snapshots')];

@@ -121,7 +121,7 @@ test('a disk write after the final pass is detected before the VM is frozen for 
   await assert.rejects(migrate('qcow2', 'unknown', written), /written to after the VM was paused/);
 });
 
-test('a medium that the destination already has is never overwritten, and a difference fails the copy', async () => {
+test("a migration fails if the destination's existing copy of a read-only medium differs from the source's", async () => {
   await assert.rejects(migrate('raw', 'medium'), /differs between the two hosts/);
 });
 

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { ImageView } from '../../src/ports/vmm/disk-images.ts';
 import { markImagesCurrent } from '../../src/protocols/vmm/disks/records.ts';
 
-test('an image that its VM runs on is marked current, after an incoming migration or an aborted outgoing one', () => {
+test("a running VM's images that are still recorded as incoming or stale are marked current", () => {
   const stored = ['arriving', 'left', 'here'].map((state) => ({ file: `/${state}`, state }));
   const view = { records: { recordsOfFiles: () => stored }, files: {} } as unknown as ImageView;
   const changes = markImagesCurrent('db', ['/arriving', '/left', '/here'], view);

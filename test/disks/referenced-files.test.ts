@@ -10,7 +10,7 @@ function filesOf(node: object): readonly string[] {
   return filesOfDrives([{ name: 'disk', device: null, isRemovable: false, medium }]);
 }
 
-test('memory pages are matched against the file beneath an offset or a filter, unless the file is encrypted', () => {
+test('an image behind an offset or a block filter is searched for copies of RAM pages, but an encrypted image is not', () => {
   assert.deepEqual(filesOf({ driver: 'raw', offset: 4096 }), ['/images/vm']);
   assert.deepEqual(filesOf({ driver: 'copy-on-read' }), ['/images/vm']);
   assert.deepEqual(filesOf({ driver: 'luks', 'key-secret': 'key' }), []);

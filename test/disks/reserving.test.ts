@@ -54,7 +54,7 @@ test('a new image is recorded before it is opened, without an fsync on the event
   assert.deepEqual([blockingSync.mock.callCount(), nameSync.mock.callCount()], [0, 1]);
 });
 
-test('a path that one migration has chosen is refused to another, before it has a record', async (context) => {
+test('two migrations cannot reserve the same target image path, even before the first has stored its record', async (context) => {
   const { records, reserve } = destination(context);
   await new Promise((resolve) => {
     context.mock.method(records, 'prepare', resolve, { times: 1 });
@@ -67,7 +67,7 @@ for (const [step, what] of [
   ['prepare', 'appears at the chosen path'],
   ['writeAll', 'is written to while it is recorded'],
 ] as const) {
-  test(`a file that ${what} is neither emptied nor deleted`, async (context) => {
+  test(`reserving a target image fails, and leaves the file intact, if a file ${what}`, async (context) => {
     const { file, reservedTargets, reserve, during, states } = destination(context);
     during(step, () => fs.writeFileSync(file, 'precious'));
     assert.match(await reserve(), /changed while it was being reserved/);
@@ -78,7 +78,7 @@ for (const [step, what] of [
   });
 }
 
-test('an image that a process opens while its record is written is refused, and keeps its old record', async (context) => {
+test('reserving an existing target image fails, and keeps its old record, if another process opens it meanwhile', async (context) => {
   const { file, files, records, reserve, during, states } = destination(context);
   fs.writeFileSync(file, Buffer.alloc(3 * MIB));
   const departure = { vm: 'db', migrationId: 'earlier', epoch: 2 };

@@ -40,7 +40,7 @@ async function serve(t: TestContext) {
   return { process, image, io };
 }
 
-test('a slow flush keeps waiting beyond the timeout at which a flush to an unresponsive QEMU fails', async (t) => {
+test("a disk flush times out if QEMU is unresponsive, but keeps waiting if QEMU's storage is only slow", async (t) => {
   const [slow, frozen] = [await serve(t), await serve(t)];
   await slow.io('break flush_to_os held');
   const flushed = slow.image.flush().then(() => 'flushed', String);

@@ -100,7 +100,7 @@ describe('the target image of a disk copy', () => {
     assert.deepEqual(store.records.of('vm1'), []);
   });
 
-  it('needs only the tracked changes if the VM left it exactly one epoch ago', () => {
+  it("receives only the dirty bitmap's blocks if the VM is returning directly to the host that it last left", () => {
     const file = left(image());
     assert.deepEqual([choose({}).file, choose({ recordedEpoch: 2 }).holds], [file, 'departure']);
     assert.equal(choose({ recordedEpoch: null }).holds, 'unknown');
@@ -295,7 +295,7 @@ describe('the arguments of a destination QEMU', () => {
 });
 
 describe('a disk description', () => {
-  it('resolves to the plain device path only if the disk starts at offset 0', () => {
+  it('is reduced from a size-limited json: name to the plain block device path, unless it has an offset', () => {
     const node = { driver: 'raw', size: 512, file: { driver: 'host_device', filename: '/v' } };
     assert.equal(withoutSizeLimit(`json:${JSON.stringify(node)}`), '/v');
     for (const name of [`json:${JSON.stringify({ ...node, offset: 512 })}`, 'json:{', '/a']) {
@@ -303,7 +303,7 @@ describe('a disk description', () => {
     }
   });
 
-  it("is refused if the source's is inconsistent, or if the destination does not support disk migration", () => {
+  it('is refused if the source sends an inconsistent one, or if the destination does not support disk migration', () => {
     const parameters = { copied: [copiedDisk({ name: '../x' })], shared: [] };
     assert.throws(
       () => readDiskParameters({ launch: { disks: parameters }, disks: [copiedDisk()] }),

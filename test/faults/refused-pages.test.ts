@@ -63,7 +63,7 @@ async function openReceiver(t: TestContext) {
   return { receiver, send, firstPage };
 }
 
-test('a delta is applied to an acknowledged base page, and never to a page whose base was refused', async (t) => {
+test("a page delta is applied if the receiver accepted the page's previous version, and refused if it did not", async (t) => {
   const { receiver, send, firstPage } = await openReceiver(t);
   await send(1, 0, KIND.whole, THIRD);
   await send(2, 0, KIND.delta, deltaRecord(THIRD, FIRST));
@@ -92,7 +92,7 @@ test('a transfer is complete only when no chunk is missing and each refused page
   assert.equal(receiver.isWritten?.(4), true);
 });
 
-test('lists of refused pages that arrive out of order both cause their pages to be resent', async (t) => {
+test('the sender resends all pages that the receiver refused, even if the refusals arrive out of order', async (t) => {
   const pair = await pairUp({ streams: 1 });
   const from = createRegion({ name: 'from', sizeBytes: 1024 * PAGE_BYTES });
   const to = createRegion({ name: 'to', sizeBytes: 1024 * PAGE_BYTES });

@@ -75,7 +75,7 @@ test('an exception in a later step of an asynchronous operation fails that opera
   );
 });
 
-test("a missing volume that a site's hook may still activate is a warning, but an error at cutover", () => {
+test('a missing volume that a hook may still activate is a warning when a migration starts, but an error at cutover', () => {
   const need = { kind: 'file', use: 'disk', path: absent } as const;
   const unmet = [{ need, problem: 'it is missing', hint: '', isUncertain: true }];
   assert.match(String(checkUnmetNeeds(unmet, 'migration')), /it is missing/);

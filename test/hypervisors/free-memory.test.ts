@@ -81,7 +81,7 @@ test('RAM that any VM on the host has not touched yet does not count as free, ev
   assert.equal(freeMemoryBytes(root), (100 - 5 - 0 - 5 - 1) * GIB);
 });
 
-test("a VM's RAM file is looked up in its mappings until found, then cached until its descriptor changes", () => {
+test("free memory accounting finds a VM's RAM file in /proc/PID/maps, and caches it until its descriptor changes", () => {
   const backend = ['-object', 'memory-backend-file,id=ram,size=1M,share=on,mem-path=/dev/shm'];
   const args = ['qemu-system-x86_64', ...backend, '-machine', 'q35,memory-backend=ram'];
   const root = host(1, [{ args, touchedGib: 0 }]);
@@ -106,7 +106,7 @@ test("a VM's RAM file is looked up in its mappings until found, then cached unti
   assert.equal(untouchedKib(), 512, 'another file has its descriptor');
 });
 
-test("the children of process 2 are skipped only if they are the kernel's threads", () => {
+test('free memory accounting skips the children of pid 2 only if pid 2 is kthreadd', () => {
   const root = host(4, [{ args: ['qemu-system-x86_64', '-m', '1G'], touchedGib: 0 }]);
   plant(root, 'proc/2/task/2/children', '1 ');
   plant(root, 'proc/2/comm', 'node\n');

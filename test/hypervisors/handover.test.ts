@@ -61,7 +61,7 @@ test('a Ceph disk whose cache QEMU never flushes is refused, and the error names
   });
 });
 
-test("the source QEMU is kept after the handover only if the destination cannot take Ceph's lock by an empty write", async () => {
+test("the source QEMU's exit is delayed only if the destination cannot take Ceph's exclusive lock by an empty write", async () => {
   const tops = [{ drv: 'raw' }, { drv: 'luks' }, { drv: 'raw', detect_zeroes: 'unmap' }];
   for (const [at, top] of tops.entries()) {
     const { releases, lingers, warnings } = await plan([top, RBD]);

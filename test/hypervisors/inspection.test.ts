@@ -36,7 +36,7 @@ test("an image's fingerprint hashes its size and the same sampled ranges as in e
   }
 });
 
-test('a kernel that was hashed in advance is not read again, even if an earlier boot file is missing', async () => {
+test('boot files are hashed in advance so that the kernel is not read again, even if the initrd is missing', async () => {
   const kernel = '/bin/bash';
   const readBytes = (): number => Number(/\d+/.exec(readFileSync('/proc/self/io', 'utf8')));
   await hashBootFiles({

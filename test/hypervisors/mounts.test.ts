@@ -68,7 +68,7 @@ test('the mount check passes if the mount point is mounted, or if the VM has no 
   await assert.doesNotReject(check([`${root}/vms2/a.qcow2`, `nfs://nas${IMAGE}`], FSTAB));
 });
 
-test('an unconfigured mount becomes required once a VM has used it, until its record is deleted', async () => {
+test('a mount that a VM has used is required from then on, even without an fstab entry, until its record is deleted', async () => {
   const table = `x / ext4\nx ${root} ext4\nx ${root}/vms zfs\nx ${root}/idle zfs\nx /dev devtmpfs`;
   await used.recordMountsOf([IMAGE, '/dev/null'], {
     readText: () => table,

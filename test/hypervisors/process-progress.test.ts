@@ -82,7 +82,7 @@ async function slowQemu(t: TestContext) {
   return { launching, pid, reports, advance };
 }
 
-test('a starting QEMU gets more than 20 s while its memory grows, and is killed before its hang is reported', async (t) => {
+test('a starting QEMU does not time out while its memory grows, but is killed after 20 s without progress', async (t) => {
   const { launching, pid, reports, advance } = await slowQemu(t);
   for (let attempt = 0; attempt < 6; attempt++) await advance();
   assert.equal(reports.length, 6);

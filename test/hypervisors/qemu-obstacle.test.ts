@@ -59,7 +59,7 @@ test('private RAM rules out the direct path, and the reason gives the QEMU optio
 
 const MEMFD = 'memory-backend-memfd,share=on';
 
-test('a memfd rules out the direct path since QEMU 8.1, which streams it despite x-ignore-shared', async (t) => {
+test('since QEMU 8.1, memfd RAM rules out the direct path, because QEMU migrates it despite x-ignore-shared', async (t) => {
   const { pid, qmp, ram } = await startWith(t, [MEMFD]);
   assert.match(
     (await findDirectPathObstacle(qmp, pid, ram, false)) ?? '',
@@ -86,7 +86,7 @@ test('before QEMU 8.1 a memfd allows the direct path, unless the VM has two that
   assert.match((await onOldQemu([MEMFD, MEMFD])) ?? '', /cannot tell which .* "n\d"/);
 });
 
-test('RAM files are found without qom-get, and with it if QEMU reports neither sharing nor addresses', async (t) => {
+test("finding a VM's RAM files falls back to qom-get only if QEMU's other replies lack share flags and addresses", async (t) => {
   const { pid, qmp, ram } = await start(t, [join(scratch(t), 'a'), join(scratch(t), 'b')]);
   assert.ok('files' in ram && ram.files.length === 2);
   for (const isOld of [false, true]) {

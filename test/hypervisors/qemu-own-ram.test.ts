@@ -60,7 +60,7 @@ test("a destination QEMU gets its own RAM file in place of the source's named fi
   assert.equal(isKept('-machine', 'q35,memory-backend=other', '-m', '64M', '-object', file), false);
 });
 
-test("each NUMA node gets its own RAM file, and none does if one node's memory is not shared", () => {
+test('each NUMA node gets its own RAM file, but only if the memory of all nodes is shared', () => {
   const node = (id: string, more: string): string[] => [
     ...['-object', `memory-backend-memfd,id=${id},size=32M,${more}`],
     ...['-numa', `node,memdev=${id}`],

@@ -27,7 +27,7 @@ test('a restarted agent reports a resume error only if the VM is still paused af
   await assert.rejects(resumed('paused', 'paused'), { code: 'ERR_DWCP_STORAGE' });
 });
 
-test('page digests lost with their link raise an error only when the comparison reads them', () => {
+test("if the link is lost, reading the received pages' digests fails at verification, not earlier", () => {
   const ram = new SimRamFile(4);
   const digestTable = (): never => {
     throw lostLink;

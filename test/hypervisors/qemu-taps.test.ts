@@ -140,7 +140,7 @@ test("a peer's description of a tap cannot inject arguments into the ip command"
   }
 });
 
-test('commands that are queried concurrently share one shell, and each gets its own output', async () => {
+test('host commands issued concurrently are batched into one shell, and each gets its own output', async () => {
   const hostile = `it's "$HOME"; \\0 \n* \`id\``;
   const parent = (mark: string) => batchedOutputOf(['sh', '-c', 'echo $PPID', mark]);
   const [first, echoed, missing, failed, silent, last] = await Promise.all([
@@ -222,7 +222,7 @@ test("a destination of an older release is refused only if it would drop some of
   assert.equal(refusal(bridged(isolated, { isPersistent: true })), '');
 });
 
-test('a command that hangs is killed with its shared shell, and then run again on its own', async (t) => {
+test("a batched command that hangs is killed together with the batch's shell, and then run again on its own", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-shell-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const file = join(directory, 'pid');

@@ -106,7 +106,7 @@ test("when QEMU rejects its arguments, the launch error quotes QEMU's message", 
   await assert.rejects(launchQemu(qemu, ['-no-such'], join(directory, 'bad')), /no-such/);
 });
 
-test("with SHUT(0) withheld, the source QEMU is frozen and killed, and the guest's counter continues at the destination", async (t) => {
+test("a source QEMU that never gets the return path's SHUT can be frozen and killed, and the destination runs the VM", async (t) => {
   const source = await start('source', []);
   const target = await start('target', ['-S', '-incoming', 'defer']);
   await until(() => ticks('source').length > 20, 'the guest counts');

@@ -39,7 +39,7 @@ async function damaged(t: TestContext) {
 }
 
 test(
-  "with a damaged TPM record, a VM's TPM state is still marked current, and outdated once the VM has left",
+  "with a damaged tpm.json, a VM's TPM state can still be marked current, and is marked outdated when the VM leaves",
   withSwtpm,
   async (t) => {
     const { runDirectory, socket, state, isAlive, pid } = await damaged(t);
@@ -56,7 +56,7 @@ test(
 );
 
 test(
-  'with a damaged TPM record, the swtpm that dwcp started for a VM is still stopped, and no other',
+  'with a damaged tpm.json, dwcp still stops the swtpm that it started for the VM, and leaves others running',
   withSwtpm,
   async (t) => {
     const [ended, other] = [await damaged(t), await damaged(t)];

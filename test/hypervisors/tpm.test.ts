@@ -41,7 +41,7 @@ function generation(directory: string, content: string): TpmState {
   return state;
 }
 
-test('only the current copy of a TPM state backs the state file, and aborted or outdated copies are removed', () => {
+test('the TPM state file shows only the copy marked current, and aborted or outdated copies are removed', () => {
   const directory = newDirectory();
   const source = generation(directory, 'source');
   source.makeCurrent('vm', false);
@@ -57,7 +57,7 @@ test('only the current copy of a TPM state backs the state file, and aborted or 
   assert.equal(readdirSync(directory).length, 2);
 });
 
-test("an incoming VM backs up an existing TPM state of unknown origin, and is refused if it is another VM's", async () => {
+test("an incoming migration backs up an unknown TPM state at its path, and is refused if the state is another VM's", async () => {
   const directory = newDirectory();
   writeFileSync(join(directory, 'tpm2-00.permall'), 'unknown');
   const collector = new WarningCollector();

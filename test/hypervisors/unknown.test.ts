@@ -120,7 +120,7 @@ for (const [signal, isCrash] of [
   ['SIGKILL', true],
   ['SIGTERM', false],
 ] as const) {
-  test(`the exit of a QEMU on ${signal} is ${isCrash ? 'a' : 'no'} crash`, async () => {
+  test(`a QEMU that exits on ${signal} causes ${isCrash ? 'a' : 'no'} crash to be reported`, async () => {
     const args =
       '-machine pc -accel tcg,tb-size=8 -m 32M -nic none -display none -vga none -S'.split(' ');
     const guest = await qemuGuest({ name: signal, qemu: await demoQemu(), args }).open({ dataDir });

@@ -30,7 +30,7 @@ test('stronger compression lets a VM with small but constant page changes conver
     assert.equal(receipt.steps[0], 'compress more');
   }));
 
-test('migrating a VM that dirties memory faster than the link fails with the steps tried, and the VM keeps running', () =>
+test('a migration that cannot converge fails with an error that lists the remedies tried, and the VM keeps running', () =>
   onCluster(async (a) => {
     await a.startGuest('memory', 'vm', BUSY);
     const seen: MigrationProgress[] = [];

@@ -98,7 +98,7 @@ test('a source agent killed in pre-copy finds its VM still running after a resta
   assert.equal(await guestAt('c'), undefined);
 });
 
-test('after the agent crashes, a further migration of the VM succeeds', async () => {
+test('after the agent crashes of the preceding tests, the VM migrates back and is verified', async () => {
   const receipt = await clientOf(cluster, 'b').migrate(
     GUEST,
     { to: 'a', maxBandwidth: 0 },

@@ -26,10 +26,13 @@ function outlives(make: () => Arm, share: number): void {
         const scenario = order[index % order.length];
         assert.ok(scenario !== undefined);
         let passed = false;
-        await t.test(`${index}: ${nameOf(scenario)}`, async () => {
-          await migrations.fail(scenario, new Draw(seed * 1000 + index));
-          passed = true;
-        });
+        await t.test(
+          `migration ${index} survives its injected fault: ${nameOf(scenario)}`,
+          async () => {
+            await migrations.fail(scenario, new Draw(seed * 1000 + index));
+            passed = true;
+          },
+        );
         // Stop at the first failure, because the next migration would start from a broken state.
         if (!passed) break;
       }

@@ -30,7 +30,7 @@ function quietDomain() {
   return { daemon, qemu: domain.qemu ?? assert.fail(), guest, settle, pollTwice };
 }
 
-test('a domain is polled again once it is paused, or its QEMU dies', () => {
+test("a domain's cached state is invalidated when the domain is paused or its QEMU dies", () => {
   for (const change of ['pause', 'death']) {
     const { qemu, guest, settle } = quietDomain();
     if (change === 'pause') qemu.run('stop');

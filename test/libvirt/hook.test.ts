@@ -103,7 +103,7 @@ test('a hook that cannot be written is reported as a problem until a write succe
   assert.equal(hook.problem, null);
 });
 
-test('the hook makes only writable shared images read-only between stop and release, when libvirt resets owners', async (t) => {
+test('while libvirt resets file owners after a stop, the hook makes writable shared images read-only, and no others', async (t) => {
   const ownMounts = ['--map-root-user', '--mount'];
   if (spawnSync('unshare', [...ownMounts, 'true']).status !== 0)
     return t.skip('needs root or user namespaces');
@@ -137,7 +137,7 @@ test('the hook makes only writable shared images read-only between stop and rele
   assert.equal(readOnlyAfter('stopped'), `${image}\n${nvram}\n`);
 });
 
-test("an unknown overlay in a disk's directory is detected by its backing file, and refused", async (t) => {
+test('a disk is refused if an unknown qcow2 overlay in its directory uses it as a backing file', async (t) => {
   const directory = temporary(t);
   const [disk = '', other = ''] = ['vm.img', 'other.img'].map((name) => join(directory, name));
   for (const file of [disk, other]) writeFileSync(file, 'data');

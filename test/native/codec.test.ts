@@ -132,7 +132,7 @@ test('a slow, strong codec is used only while enough data is queued to keep the 
   assert.deepEqual(levelsAt(1e6), [12, 12, 12, 12], 'on a slow wire, every byte counts for more');
 });
 
-test('LZ4 gives way to zstd while enough data is queued to keep the link busy', () => {
+test('the chooser picks zstd instead of LZ4 while enough data is queued to keep the link busy', () => {
   const codecs = [1e6, 12e6].map((bytes) => chooserAt(450e6, 2).next(undefined, bytes).codec);
   assert.deepEqual(codecs, ['lz4', 'zstd']);
 });

@@ -13,7 +13,7 @@ function sent(isZeroCopy = false): PageBatches {
   return batches;
 }
 
-test('a batch completes only after the pages that the receiver refused were sent again as copies', () => {
+test('a batch completes only after the pages that the receiver refused were resent without zero-copy', () => {
   const batches = sent();
   batches.released(2, 2);
   batches.told(1);
@@ -31,7 +31,7 @@ test("a peer's list of refused pages is rejected if it has a page outside the re
   assert.deepEqual(sent().refused(2 ** 40, [1]), []);
 });
 
-test('a page waits for its earlier zero-copy write, and is not sent zero-copy while its earlier batch is in flight', () => {
+test('a page queued again waits for its earlier zero-copy write, and can use zero-copy only after that batch completes', () => {
   const batches = sent(true);
   batches.add([2], 1);
   assert.ok(!batches.hasWork());
@@ -43,7 +43,7 @@ test('a page waits for its earlier zero-copy write, and is not sent zero-copy wh
   assert.ok(batches.mayWriteZeroCopy());
 });
 
-test("a batch starts while another is unfinished only if all its pages come after the other's", () => {
+test('a batch starts before the previous batch completes only if all its page numbers are higher', () => {
   const batches = new PageBatches(2 ** 20);
   for (const pages of [[1, 70_000], [], [70_001], [70_001]]) batches.add(pages, 0);
   assert.deepEqual([batches.take(4), batches.take(4)], [[1, 70_000], [70_001]]);
@@ -54,7 +54,7 @@ test("a batch starts while another is unfinished only if all its pages come afte
   assert.deepEqual([batches.takeWrittenChunks(2), batches.take(4)], [3, [70_001]]);
 });
 
-test('zero-copy writes go on into the next batch only if all its pages come after those in flight', () => {
+test('while zero-copy writes are in flight, the next batch starts only if all its page numbers are higher', () => {
   const batches = sent(true);
   for (const page of [3, 1]) batches.add([page], 1);
   batches.beginZeroCopy();
@@ -63,7 +63,7 @@ test('zero-copy writes go on into the next batch only if all its pages come afte
   assert.ok(!batches.hasWork(), 'page 1 is still being written');
 });
 
-test('refused pages are reported again until acknowledged, and an acknowledgement that crosses a repeat counts', () => {
+test('the receiver repeats its list of refused pages until acknowledged, and accepts a late acknowledgement', () => {
   const log = new RefusalLog();
   log.add(5);
   for (let turn = 0; turn < 2; turn += 1) {

@@ -198,7 +198,7 @@ test('a delayed acknowledgement does not release the newer chunk that reuses its
   assert.deepEqual(sender.acked(0, CREDIT, [2]), []);
 });
 
-test("a zero-copy chunk is resent on another stream only after the failed stream's remote end is gone, and if unacknowledged", () => {
+test("a failed stream's zero-copy chunk is resent only if still unacknowledged once the stream's remote end is gone", () => {
   const sender = credited();
   for (const seq of [1, 2]) assert.equal(pullFrom(sender, 0, true)?.seq, seq);
   assert.equal(sender.streamDown(0), 0);
@@ -238,7 +238,7 @@ test('a chunk that arrives late does not overwrite pages written by a newer chun
   assert.deepEqual(deliverChunk(receiver, 1, [2, 3]), [2], 'page 3 has newer content');
 });
 
-test('between a block of zeros and a single page in it, the newer one wins, whichever arrives first', () => {
+test('when a block of zeros and a single page overlap, the newer data wins, whichever arrives first', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, 1024);
   for (const seq of [1, 2, 3]) assert.equal(receiver.offered(seq, 1), 'new');
   assert.equal(receiver.admitPage(511, 3), true);

@@ -50,7 +50,7 @@ test('an unkeyed digest holds the CRC of each half, low word first, as older rel
   assert.equal(pageKernels.digestPage(page, false, null), BigInt(low) | (BigInt(high) << 32n));
 });
 
-test('appending the CRC of a page equals the CRC over all the bytes', () => {
+test('combining per-page CRCs gives the same result as one CRC over all the bytes', () => {
   const head = randomBytes(77);
   const pages = [randomBytes(PAGE_BYTES), Buffer.alloc(PAGE_BYTES), randomBytes(PAGE_BYTES)];
   let crc = pageKernels.crc32c(0, head, true);
@@ -116,7 +116,7 @@ test('nearly empty page sets for an 8 TiB disk use little memory', () => {
   assert.ok(sets.every((set) => set.size() === 1));
 });
 
-test('a mapped region is the same memory as the region it was made from', () => {
+test("mapping part of a region's file descriptor gives a second view of the same memory", () => {
   const region = createRegion({ name: 'one', sizeBytes: 64 * PAGE_BYTES });
   const second = mapRegion({
     fd: region.fd,
@@ -136,7 +136,7 @@ test('a mapped region is the same memory as the region it was made from', () => 
   assert.throws(() => digestPages(region, 0, 1), { code: 'ERR_DWCP_NATIVE' });
 });
 
-test('a region past the end of its descriptor is refused with an errno', () => {
+test('mapping a region past the end of its file fails with EINVAL', () => {
   const region = createRegion({ name: 'short', sizeBytes: PAGE_BYTES });
   const sizeBytes = 2 * PAGE_BYTES;
   assert.throws(() => mapRegion({ fd: region.fd, sizeBytes, offsetBytes: 0 }), { errno: 'EINVAL' });

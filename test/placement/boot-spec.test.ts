@@ -79,7 +79,7 @@ test('a volume declared shared only after the VM started can be booted anywhere,
   assert.deepEqual(boot(log, definition, 'c'), definition.spec);
 });
 
-test('a volume that the VM stopped using before the log recorded disk images is refused at boot too', () => {
+test('a VM does not boot from its defined volume if the log has only ever recorded it writing to another file', () => {
   const log = new LoggedVm();
   const definition = define(log, spec(BASE.file, 'shared'));
   log.start('b', image('/b/db')).claim('c');
@@ -136,7 +136,7 @@ test("a file on another host replaces a VM's local disk only if the definition s
   assert.throws(() => boot(log, definition, 'a'), /are on "b"/);
 });
 
-test("a different disk defined on the same drive boots as defined, and the first disk's overlay is still remembered", () => {
+test("a VM redefined with another disk boots that disk, and boots the first disk's overlay when changed back", () => {
   const other = image('/san/other', { isShared: true });
   const log = new LoggedVm().start('a', BASE).report(OVERLAY).stop();
   assert.match(
@@ -147,7 +147,7 @@ test("a different disk defined on the same drive boots as defined, and the first
   assert.match(drive(log, define(log, spec(BASE.file, 'shared')), 'c') ?? '', /\/san\/top/);
 });
 
-test('a definition that names its disk by another path boots until the VM writes to a different file', () => {
+test('a definition that names its disk by an alias path is bootable until the VM writes to a different file', () => {
   const log = new LoggedVm();
   const definition = define(log, spec('/link/base', 'shared'));
   log.start('a', BASE).migrate('b').report(BASE);
@@ -257,7 +257,7 @@ test('a hot-plugged disk is not mistaken for a replacement of a declared CD imag
   assert.deepEqual(boot(log, definition, 'c'), definition.spec);
 });
 
-test('the host of a disk that migrated to the same path is remembered while the disk is unplugged', () => {
+test('a local disk that migrated to the same path and was then unplugged cannot be booted from the old host', () => {
   const log = new LoggedVm();
   const definition = define(log, spec('/db', 'local'));
   log.start('a', image('/db')).migrate('b', true).report(image('/db')).report().stop();

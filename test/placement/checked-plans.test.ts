@@ -14,7 +14,7 @@ import { cluster, host, vm } from '../protocols/placement/scene.ts';
 const REQUEST = { goal: { type: 'evacuate', subject: 'a' } } as const;
 type Dependencies = PlanCheckerDependencies<typeof REQUEST, never>;
 
-test('after a refusal, the new plan is checked in the turn in which its search ends', () => {
+test("after a destination refuses a VM, the new plan's check is sent in the actor turn that finishes replanning", () => {
   const orders: DryRunRequest[] = [];
   let turn = 0;
   const nextTurn = (): ActorContext<PlanCheckMessage> => {

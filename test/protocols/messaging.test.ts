@@ -139,7 +139,7 @@ test('the flow-control window grows only on a fast link, and shrinks to its mini
   assert.deepEqual(windows.slice(5), [WINDOW_BYTES_MAX, ...Array(3).fill(WINDOW_BYTES_MIN)]);
 });
 
-test('small messages stay within the smallest window, also on a fast link', () => {
+test('small messages in flight are limited to the minimum flow-control window, even on a fast link', () => {
   const [a, b] = [new End(), new End()];
   for (const end of [a, b]) end.step(UP);
   a.ask(MESSAGE_BYTES_MAX);
@@ -212,7 +212,7 @@ test('a peer that exceeds a limit is refused until it reconnects', () => {
   }
 });
 
-test('a message waits ten ticks for a link, and not at all for a peer of an older release', () => {
+test("a message fails after ten ticks without a link, and immediately if the peer's release is too old", () => {
   const channel = new Channel();
   const tick = (): readonly string[] => codesOf(channel.step({ type: 'tick' }));
   channel.step(SEND);

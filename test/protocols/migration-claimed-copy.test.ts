@@ -74,7 +74,7 @@ function answerOfRestartedDestination(): MigrationMessage {
   return effects.find((effect) => effect.type === 'send')?.message ?? assert.fail('no word');
 }
 
-test('a destination that no longer runs the VM allows a claim, but does not prove that the VM never ran', () => {
+test('the source may claim a VM that its destination no longer runs, but the operator decides whether it resumes', () => {
   const restarted = { type: 'message', message: answerOfRestartedDestination() } as const;
   for (const answer of [restarted, failure('ERR_DWCP_MIGRATION_UNKNOWN')]) {
     const { copy } = sourceAfter(COMMITTED, answer);
@@ -93,7 +93,7 @@ test('a destination that no longer runs the VM allows a claim, but does not prov
   }
 });
 
-test('a claim resumes the frozen source after the destination fails to resume, even if reported before the commit', () => {
+test('a claim resumes the frozen source VM if the destination reported a failed resume, before or after the commit', () => {
   const [refused, absent] = [failure('ERR_DWCP_QMP'), failure('ERR_DWCP_OUTCOME_UNKNOWN')];
   assert.equal(sourceAfter(COMMITTED, refused, absent, CLAIMED).phase, 'unfencing');
   assert.equal(sourceAfter(refused, COMMITTED, absent, CLAIMED).phase, 'unfencing');
@@ -103,18 +103,18 @@ test('a frozen source that awaits the operator keeps waiting, whatever failure i
   assert.equal(sourceAfter(COMMITTED, CLAIMED, failure('ERR_DWCP_QMP')).copy, 'undecided');
 });
 
-test('no peer is queried about a source VM that the previous agent already resumed', () => {
+test('after a claim, the operator is not asked about a source VM that the previous agent already resumed', () => {
   assert.equal(sourceAfter({ type: 'foundRunning' }, COMMITTED, CLAIMED).phase, 'unfencing');
 });
 
-test('no peer is queried about a source VM that died with its host, so the claim ends its migration', () => {
+test('if the source VM died with its host, a claim ends the migration without asking the operator', () => {
   const source = restoredSource(true);
   const gone = { type: 'done', operation: 'unfence', outcome: failed(GONE) } as const;
   for (const input of [COMMITTED, CLAIMED, gone]) source.step({ ...input, nowUs: 0 });
   assert.equal(source.phase, 'finished');
 });
 
-test('no peer is queried about a source VM that exits before or after the claim', () => {
+test('a frozen source VM that exits before or after a claim needs no decision from the operator', () => {
   const exit = { type: 'copyGone' } as const;
   assert.equal(sourceAfter(COMMITTED, exit, CLAIMED).phase, 'unfencing');
   const waiting = sourceAfter(COMMITTED, CLAIMED);

@@ -25,7 +25,7 @@ function waiting(): MigrationWorld {
   return world;
 }
 
-test('the source sends one round, and pauses the VM only once the destination QEMU has started', () => {
+test('the source sends one round while the destination QEMU starts, and pauses the VM only once it has started', () => {
   const world = waiting();
   world.stepDestination(STARTED);
   assertMigrated(settle(world));
@@ -39,7 +39,7 @@ test("a link failure that loses the destination's start notification only delays
   assertMigrated(settle(world));
 });
 
-test("a late refusal leaves the VM running, with the destination's reason", () => {
+test('a destination that refuses after the first round fails the migration with its error, and the VM keeps running', () => {
   const world = waiting();
   const error = new DwcpError('ERR_DWCP_INCOMPATIBLE', 'a device differs');
   world.stepDestination({ type: 'incomingFailed', error });
@@ -81,7 +81,7 @@ test("a destination's reports of progress restart the source's timeout for an ho
   assert.deepEqual([1, 60, 62].map(restarts), [true, true, false]);
 });
 
-test('pages that came from storage do not count in the rate that predicts the downtime', () => {
+test('pages that the destination read from storage are excluded from the link rate used to predict downtime', () => {
   const MIB = 2 ** 20;
   /** The first round takes a second for 100 MiB. The second is too short to measure, and leaves 10. */
   const predictionWith = (referencedBytes: number): string => {

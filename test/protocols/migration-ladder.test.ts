@@ -140,7 +140,7 @@ describe('escalation of convergence measures', () => {
     assert.equal(ladder.decideAfterRound({ ...round, ...second }).action, 'stopAndCopy');
   });
 
-  it("replaces the link's rate from an empty first round with that of a later, small round", () => {
+  it('estimates the link rate from a small second round if the first round sent nothing', () => {
     const ladder = new ConvergenceLadder({
       maxDowntimeMs: 300,
       maxDowntimeCeilingMs: 300,
@@ -300,7 +300,7 @@ describe('a source that escalates convergence measures', () => {
   const world = (options: Partial<WorldOptions>): MigrationWorld =>
     new MigrationWorld({ verify: 'off', pageCount: 1_000, roundReport: () => stuck, ...options });
 
-  it('aborts with the VM still running on the source', () => {
+  it('aborts the migration if no measure can be applied, and leaves the VM running', () => {
     const moved = world({ helped: () => UNSUPPORTED });
     while (moved.advance(0));
     assert.equal(moved.settledBy, 'stayed');

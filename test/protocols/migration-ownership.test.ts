@@ -142,7 +142,7 @@ describe('a migrating VM', () => {
     );
   });
 
-  it('runs on at most one host when an operator claims it, also for a third host', () => {
+  it('runs on at most one host when an operator claims it, even for a host outside the migration', () => {
     fc.assert(
       fc.property(verifyModes, steps('claim', 'claimElsewhere'), (verify, script) => {
         const world = run(verify, script);

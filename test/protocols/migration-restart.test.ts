@@ -62,7 +62,7 @@ function assertMigratedInAttempts(attempts: number, world: MigrationWorld): void
 }
 
 describe('a QEMU VM whose agent crashes during pre-copy', () => {
-  it('is not considered fully sent just because the previous stream had ended', () => {
+  it('still migrates intact if its whole stream had been sent just before the destination agent crashed', () => {
     const world = worldIn('precopy', 'off');
     // QEMU had already paused the guest by itself.
     world.stepSource({ type: 'written' });
@@ -110,7 +110,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     assertMigratedInAttempts(3, world);
   });
 
-  it('has its migration aborted if only the destination QEMU died and the source lost nothing during the outage', () => {
+  it('has its migration aborted if the destination QEMU dies during a link failure and the source tries to reattach', () => {
     const step = receiving();
     step({ type: 'linkDown', error: LOST });
     assert.deepEqual(step({ type: 'incomingFailed', error: LOST }), ['discard']);
@@ -140,7 +140,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     assert.deepEqual(step(READY), ['prepareReply']);
   });
 
-  it('does not wait for the agent once it is paused, nor for longer than for a broken link', () => {
+  it('stays on the source if it was already paused, or if the destination agent does not return in time', () => {
     const pausedWorld = worldIn('awaitLoaded');
     pausedWorld.inject('crashDestination');
     pausedWorld.linkUp();

@@ -41,7 +41,7 @@ test('a scan time that alone exceeds the downtime limit is added to the limit at
   assert.deepEqual(ending(900, 50), ['stopAndCopy', step]);
 });
 
-test('a shorter scan time is added to the downtime limit only after every other convergence measure', () => {
+test('a scan time below the downtime limit is added to the limit only after every other convergence measure', () => {
   const step = 'the last dirty page scan adds 200 ms to the downtime limit of 300 ms';
   assert.deepEqual(ending(200, 200), ['stopAndCopy', 'compress more', 'more streams', step]);
 });

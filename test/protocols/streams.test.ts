@@ -128,7 +128,7 @@ test('a stream waits briefly for its first link, and for the grace period after 
   }
 });
 
-test("a writer whose transfer the reader has closed waits for the reader's reason", () => {
+test("when the reader resets a stream, the writer reports the reader's error instead of the reset", () => {
   const host = new Host('a', 'b');
   host.step(OPEN);
   host.step({ type: 'broke', end: WRITER, error: new DwcpError('ERR_DWCP_PROTOCOL', 'reset') });

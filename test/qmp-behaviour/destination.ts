@@ -16,7 +16,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     await destination.refuses('migrate', { uri: 'unix:/none' }, /waiting for an incoming/);
   });
 
-  test('a destination that has loaded is paused until cont', async (t) => {
+  test('a destination QEMU that has loaded the VM stays paused until it receives cont', async (t) => {
     const { destination, returnedTypes } = await (await migrate(open(t))).loaded();
     assert.equal(await destination.runState(), 'paused');
     assert.equal((await destination.migration()).status, 'completed');
@@ -34,7 +34,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.equal(await destination.runState(), 'running');
   });
 
-  test('an early cont runs the VM as soon as it has loaded', async (t) => {
+  test('a cont sent to the destination before the migration runs the VM as soon as it has loaded', async (t) => {
     const migration = await Migration.prepare(open(t));
     const { destination } = migration;
     await destination.ask('cont');
@@ -43,7 +43,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.deepEqual(destination.events, ['setup', 'active', 'RESUME', 'completed']);
   });
 
-  test('a stop cancels an early cont', async (t) => {
+  test('cont and then stop, sent to the destination before the migration, leave the loaded VM paused', async (t) => {
     const migration = await Migration.prepare(open(t));
     await migration.destination.ask('cont');
     await migration.destination.ask('stop');
@@ -51,7 +51,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     assert.equal(await migration.destination.runState(), 'paused');
   });
 
-  test('an early cont does not run a VM that was paused at its source', async (t) => {
+  test('a cont sent to the destination before the migration does not run a VM that was paused at its source', async (t) => {
     const migration = await Migration.prepare(open(t));
     const { source, destination } = migration;
     await destination.ask('cont');

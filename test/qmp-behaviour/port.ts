@@ -73,7 +73,7 @@ export function portBehaviour(open: OpenFixture): void {
     assert.deepEqual(next.events, []);
   });
 
-  test('the pause cause survives an agent restart, and is "stopped" until one is recorded', async (t) => {
+  test('the recorded reason for a VM\'s pause defaults to "stopped", and survives an agent restart', async (t) => {
     const qemu = await launch(open(t));
     assert.equal(qemu.process.pauseCause(), 'stopped');
     qemu.process.recordPauseCause('moving');

@@ -80,7 +80,7 @@ export function postcopyBehaviour(open: OpenFixture): void {
     assert.equal(destination.process.exitError(), null);
   });
 
-  test('without an early cont the destination of post-copy is paused', async (t) => {
+  test('a post-copy destination that was not sent cont in advance stays paused until it receives cont', async (t) => {
     const migration = await begin(t);
     if (migration === null) return;
     const { source, destination } = migration;

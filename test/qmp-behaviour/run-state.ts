@@ -32,7 +32,7 @@ export function runStateBehaviour(open: OpenFixture): void {
     for (let turn = 0; turn < 100; turn += 1) assert.equal(await qemu.runState(), 'running');
   });
 
-  test('with -no-shutdown QEMU stays, and does not resume the VM without a reset', async (t) => {
+  test("with -no-shutdown QEMU outlives the guest's shutdown, and refuses cont without a reset", async (t) => {
     const qemu = await boot(open(t), { outlivesShutdown: true });
     await pressUntilShutdown(qemu);
     await qemu.reaches('shutdown');

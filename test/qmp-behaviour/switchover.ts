@@ -9,7 +9,7 @@ const WAITING = ['setup', 'active', 'STOP', 'pre-switchover'];
 const CONTINUE = { state: 'pre-switchover' };
 
 export function switchoverBehaviour(open: OpenFixture): void {
-  test('pause-before-switchover holds the devices back until migrate-continue', async (t) => {
+  test('pause-before-switchover holds back the device state until migrate-continue', async (t) => {
     const migration = await migrate(open(t), { source: ['pause-before-switchover'] });
     const { source, destination } = migration;
     await source.waitForEvent('pre-switchover');

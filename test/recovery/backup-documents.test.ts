@@ -19,7 +19,7 @@ function many(length: number, json: string): unknown[] {
   return Array.from({ length }, (_, at) => ({ ...ONE, name: `${at}`, json }));
 }
 
-it('a backup uses the format that older releases reject only if it contains documents', () => {
+it('a backup is written in format 2 if it contains documents, and otherwise in format 1 for older releases', () => {
   assert.equal(JSON.parse(encodeBackup(EMPTY)).format, 'dwcp backup 1');
   assert.equal(JSON.parse(fileOf([ONE])).format, 'dwcp backup 2');
   assert.deepEqual(decodeBackup(fileOf([ONE])), { ...EMPTY, documents: [ONE] });

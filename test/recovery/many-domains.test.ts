@@ -127,7 +127,7 @@ test('5,000 domain definitions of 8 KiB fit in a cluster, and are backed up, res
   );
 });
 
-test('each revision of a domain definition is parsed only once, even by several Shelf instances', async (context) => {
+test('each revision of a domain definition is parsed only once, even when several document stores read it', async (context) => {
   const host = new Host('a');
   await host.putMany(20, 0);
   await host.run(host.domains.preparseDomainXml());

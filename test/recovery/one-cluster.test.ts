@@ -18,7 +18,7 @@ import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-founder-'));
 after(() => rmSync(dataDir, { recursive: true }));
 
-test('a host that bootstrapped a cluster alone joins instead of bootstrapping again once it has had a peer', async () => {
+test('a host configured without peers rejoins its former peers, if it had any, instead of bootstrapping a new cluster', async () => {
   const identity = { certFile: join(dataDir, 'a.pem'), keyFile: '', caFile: '' };
   const options: StartNodeOptions = {
     id: 'a',
@@ -50,7 +50,7 @@ test('a host that bootstrapped a cluster alone joins instead of bootstrapping ag
   assert.deepEqual(await optionsToJoinFormerPeers(options), {});
 });
 
-test('separate recoveries of one cluster are recognized as siblings, after any number of recoveries', () => {
+test('clusters recovered separately from a common ancestor are recognized as siblings, across any number of recoveries', () => {
   const cluster = (line: string) => ({
     identity: line.slice(-1),
     formerIdentities: [...line.slice(0, -1)],
@@ -63,7 +63,7 @@ test('separate recoveries of one cluster are recognized as siblings, after any n
   assert.deepEqual(siblings, ['oad', 'oe', 'oef']);
 });
 
-test('a VM from another cluster is kept, unless this cluster has run it on another host', () => {
+test('a VM process started under another cluster is registered, or killed if this cluster has run that VM elsewhere', () => {
   const log = new OwnershipMachine();
   const verdict = (vm: string) => foreignProcessVerdict('c', log.get(vm), log.histories.get(vm));
   const run = { vm: 'web', host: 'a', epoch: 1 };

@@ -151,14 +151,14 @@ function verdict(machine: OwnershipMachine, local: Survivor, ...peers: Survivor[
   return refusalToRecover(local, peers, machine)?.message ?? 'allowed';
 }
 
-it("recovery counts Raft's voters, not a promotion that only the host table has", () => {
+it("recovery's quorum check ignores a host that is promoted in the host table but not yet in Raft's configuration", () => {
   const [a, b] = [voter('a', founder([1, 2, 4, 5])), voter('b', founder([1, 2, 4, 5]))];
   const promoted = survivor('c', { lastTerm: 0 });
   assert.equal(verdict(logOf(), a, b, promoted), 'allowed');
   assert.match(verdict(logOf(), a, b, promoted, survivor('d')), /3 of its 4 voters/);
 });
 
-it('during a change of voters, recovery is refused only for a majority of both the old and the new', () => {
+it('in a joint configuration, recovery is refused only if majorities of both the old and new voters are reachable', () => {
   const joint = changingVoters([1, 4, 5], ALL_FIVE);
   const among = (...peers: string[]): string =>
     verdict(logOf(), voter('a', joint), ...peers.map((host) => voter(host, joint)));
@@ -204,7 +204,7 @@ function logWithNonVoterF(): OwnershipMachine {
   return logOf({ type: 'join', host: 'f' }, { type: 'begin', host: 'f', bootCount: 1, nonce });
 }
 
-it('with settled voters, recovery is refused for a majority of them, whichever hosts run an earlier release', () => {
+it('outside a membership change, recovery is refused exactly when most voters are reachable, in any mix of releases', () => {
   const machine = logWithNonVoterF();
   const voters = HOSTS.map((host) => voter(host, founder(ALL_FIVE)));
   const nonVoter = survivor('f', { lastTerm: 0 });
@@ -222,7 +222,7 @@ it('with settled voters, recovery is refused for a majority of them, whichever h
   }
 });
 
-it('a host of an earlier release is not assumed to have the voters of a shorter log', () => {
+it("recovery counts hosts of an earlier release toward a quorum, even if a lagging host's voter list omits them", () => {
   const nonVoter = survivor('f', { lastTerm: 0, appliedIndex: 10, lastIndex: 10 });
   const outdated = { ...voter('b', founder([1, 2, 3])), appliedIndex: 5, lastIndex: 5 };
   assert.match(
@@ -231,7 +231,7 @@ it('a host of an earlier release is not assumed to have the voters of a shorter 
   );
 });
 
-it('a removed host of an earlier release still completes a quorum', () => {
+it('recovery is refused if a removed voter that runs an earlier release completes a quorum', () => {
   const machine = logOf(
     { type: 'dismiss', host: 'e', isFenced: false },
     { type: 'dismiss', host: 'c', isFenced: false },
@@ -244,7 +244,7 @@ it('a removed host of an earlier release still completes a quorum', () => {
 const REMOVE_C = { type: 'dismiss', host: 'c', isFenced: false } as const;
 const AHEAD = { appliedIndex: 11, lastIndex: 11 };
 
-it('a removed host with the longest log recovers the cluster, and keeps what only it has', () => {
+it('a removed host with the longest log can recover the cluster, which keeps the entries that only that host had', () => {
   const [a, c] = [voter('a', founder(ALL_FIVE)), { ...voter('c', founder(ALL_FIVE)), ...AHEAD }];
   const machine = logOf(startOn('d'), REMOVE_C);
   assert.match(refusalToRecover(a, [c], logOf())?.hint ?? '', /^Run on c/);
@@ -266,7 +266,7 @@ it('a removed host does not recover the cluster alone, or if a member has the sa
   assert.equal(machine.hosts.has('c'), false);
 });
 
-it('a reinstalled host with the longest log recovers the cluster, and replaces the member of its name', () => {
+it('a reinstalled host with the longest log can recover the cluster, and replaces the old member with the same name', () => {
   const c = survivor('c', { ...AHEAD, lastTerm: 0, directoryId: 'new' });
   const machine = logOf(startOn('c'));
   assert.equal(verdict(machine, c, survivor('a')), 'allowed');
@@ -275,7 +275,7 @@ it('a reinstalled host with the longest log recovers the cluster, and replaces t
   assert.deepEqual([machine.hosts.numberOf('c'), machine.lastBootOf('c')], [6, null]);
 });
 
-it('a process on a recovering host that is no member counts only if the log gives it the VM', () => {
+it('when a non-member runs the recovery, its VM process is ignored unless the log names that host as the owner', () => {
   const c = survivor('c', { ...AHEAD, ...copy(7), directoryId: 'new' });
   assert.equal(fate(logOf(startOn('a'), REMOVE_C), c, survivor('a', copy(1))), 'running a');
   assert.equal(fate(logOf(startOn('d')), c, survivor('a')), 'absent d');

@@ -42,7 +42,7 @@ function stopOf(reads: readonly number[]): { readonly atMs: number; readonly res
   assert.fail('the guest never stops');
 }
 
-test('the data left when QEMU pauses the VM crosses the link in 150 ms with the read throttle, in seconds without', () => {
+test('the data left when QEMU pauses the VM takes under 150 ms to send with the read throttle, and over 2 s without', () => {
   assert.ok(stopOf(trace(NEVER)).restBytes / LINK < 150);
   assert.ok(stopOf(trace(0)).restBytes / LINK > 2_000);
 });
@@ -53,7 +53,7 @@ test("the read throttle leaves 90% of the first round unthrottled, and delays th
   assert.ok(stopOf(reads).atMs - stopOf(trace(0)).atMs < 2_000);
 });
 
-test('a VM that QEMU does not pause is throttled to a third of the link, and unthrottled after half a round', () => {
+test('if QEMU does not pause the VM, its stream is read at a third of the link rate for at most half a round', () => {
   const reads = trace(NEVER);
   const { atMs } = stopOf(reads);
   const share = sum(reads.slice(atMs, atMs + 2_000)) / 2_000 / LINK;

@@ -59,7 +59,7 @@ for (const [encode, flags] of [
   ['never', ['-S']],
   ['never', []],
 ] as const) {
-  test(`the ownership gate checks again at the commit only if a refusal is harmless: ${encode} ${flags}`, async (t) => {
+  test(`an owner change blocks the switchover only in pre-copy to a QEMU started with -S (encode: ${encode}, flags: ${flags})`, async (t) => {
     let owners: string[] = [];
     const gate: FetchAgentOwnership = () => agent('vm1', owners.shift() ?? '')();
     const pair = await startPair(

@@ -84,7 +84,7 @@ async function shakeHands(
 describe('NBD through two relays', () => {
   const block = randomBytes(16 * PAGE);
 
-  test('a write is acknowledged immediately, and a FLUSH only after the server has completed both', async (t) => {
+  test('a write is acknowledged immediately, and a FLUSH only after the server has completed the write and the FLUSH', async (t) => {
     const { client, server } = await shakeHands(t);
     client.send(write(70, 0, block), request(FLUSH, 71));
     await server.expectBytes(write(1, 0, block));

@@ -153,7 +153,7 @@ test('an injected slowdown reverts a roll-out, and the rollback survives restart
   group.expect('rolledBack', 0, 0);
 });
 
-test('a roll-out pauses without migrations, and a partitioned host later learns of an abort', () => {
+test('a roll-out pauses if no migrations occur, and a host partitioned during its abort learns of the abort later', () => {
   const group = new Group();
   group.pass(17);
   group.expect('paused', 10, 1);

@@ -49,7 +49,7 @@ for (const [name, change] of Object.entries(handlers)) {
   });
 }
 
-test('an async handler without an await runs as in earlier releases', () => {
+test('an async handler that never awaits runs normally and does not fail the simulation', () => {
   let receivedCount = 0;
   const boot: Scenario['boot'] = async (host) => {
     host.on('server', async () => {
@@ -62,19 +62,19 @@ test('an async handler without an await runs as in earlier releases', () => {
   assert.equal(receivedCount, 2_500);
 });
 
-test('a result that is left in a promise fails the run', () => {
+test('a scenario callback that returns a promise instead of its result fails the simulation', () => {
   const progressed = (async () => false) as () => never;
   assert.equal(violationOf({ progressed })?.checker, 'async');
 });
 
-test('an error that is left in a promise fails the run', async () => {
+test('a rejected promise created by a scenario callback fails the simulation', async () => {
   const rejected: Promise<void>[] = [];
   const boot = () => void rejected.push(Promise.reject(new Error('lost')));
   assert.equal(violationOf({ boot })?.checker, 'async');
   await Promise.allSettled(rejected);
 });
 
-test('promises before and after a run do not fail it', async () => {
+test('promises used outside a simulation run do not fail the run', async () => {
   await waits();
   assert.equal(violationOf({}), null);
 });

@@ -42,7 +42,7 @@ describe('a running cluster whose membership changes', () => {
     }
   });
 
-  it('survives the loss of an old voter as soon as it reports a third voter', () => {
+  it('survives the loss of one of its two original voters as soon as its status lists a third voter', () => {
     const group = new Group(['a', 'b', 'c'], ['a', 'b']);
     group.until(() => group.runs('a') && group.votes('a').endsWith('c no'), 'c joined');
     group

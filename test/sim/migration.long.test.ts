@@ -28,7 +28,7 @@ test('with all fault types enabled there is no violation, while VMs migrate and 
   assert.ok(switched > 0, 'no link changed its mode');
 });
 
-test('a seed in which operations on individual records fail shows no violation', () => {
+test('a run in which storage operations fail for single records shows no violation', () => {
   const scenario = migrationScenario({ hasBadRecords: true });
   const { violation, sometimes } = simulate(scenario, { seed: 13, ...small });
   assert.equal(violation, null);

@@ -44,7 +44,7 @@ test('each planted bug that simulation is not expected to find names the test th
   for (const id of testOnlyMistakes) assert.match(readFileSync(patchOf(id), 'utf8'), /^test: /, id);
 });
 
-test('every scenario declares its depth', async () => {
+test('every scenario declares how much of dwcp it simulates, such as protocol cores or whole agents', async () => {
   const scenarios = await loadScenarios();
   assert.ok(scenarios.length >= 4);
   for (const { name, depth } of scenarios) assert.match(depth ?? '', /^[a-z]/, name);

@@ -135,7 +135,7 @@ test('the checkers catch a leader with missing entries when a voter skips the up
   assertCaught('leader-completeness', () => naive);
 });
 
-test('the checkers catch a vote that is lost at a restart before it affects an election', () => {
+test('the checkers catch a replica that does not persist its vote', () => {
   // Drop the vote from everything persisted, so that it is lost on every restart.
   const forgetful = onEffects((effect) =>
     effect.type === 'persist'
@@ -290,7 +290,7 @@ test('the checkers catch a voter that breaks its lease promise by treating every
   assertCaught('promises', () => careless);
 });
 
-test('the checkers catch a candidate that counts rejections as votes when it is elected', () => {
+test('the checkers catch a candidate that becomes leader by counting rejections as votes', () => {
   const hopeful = onMessages((message) =>
     message.type === 'voteReply' ? { ...message, granted: true } : message,
   );

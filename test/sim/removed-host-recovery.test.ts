@@ -67,7 +67,7 @@ function recoverOn(group: Group, host: string): RecoveryReport {
   return outcome.value;
 }
 
-it('a removed host hands the commits that only it has to a survivor, and is removed again', () => {
+it('recovery on a removed host passes entries that only it has to a survivor, and the host can be removed again', () => {
   const group = clusterWithLaggingVoters();
   group
     .node('d')
@@ -82,7 +82,7 @@ it('a removed host hands the commits that only it has to a survivor, and is remo
   group.adopts('a', 'vm2');
 });
 
-it('a reinstalled host hands its commits to a survivor, keeps its VM, and finishes rejoining', () => {
+it('recovery on a reinstalled host passes its log to a survivor, and the host keeps its VM and votes again', () => {
   const group = clusterWithLaggingVoters();
   group.adopts('c', 'vm2');
   group.until(() => group.node('d').ownership.get('vm2') !== null, 'd learns of vm2');
@@ -103,7 +103,7 @@ it('a reinstalled host hands its commits to a survivor, keeps its VM, and finish
 });
 
 for (const isListed of [false, true]) {
-  it(`a joining host that the log ${isListed ? 'lists' : 'does not list'} hands its commits to a survivor, and finishes joining`, () => {
+  it(`recovery on a joining host that the log ${isListed ? 'lists' : 'does not list'} passes its log to a survivor, and the join completes`, () => {
     const group = clusterWithLaggingVoters(['f']);
     if (isListed) {
       group.node('d').ownership.propose({ type: 'join', host: 'f' }, null, () => {});

@@ -32,7 +32,7 @@ test('a fault plan shrinks to the faults that cause the failure, in about 100 ru
   }
 });
 
-test('shrinking replaces faults that only delay the run with one fault at a different time', () => {
+test('shrinking drops faults that only affect timing, by moving the one essential fault to a different time', () => {
   // A crash must hit a certain half second, which every other fault delays.
   const fails = ({ faults }: FaultPlan) =>
     faults.some(({ kind, atUs }) => kind === 'crash' && Math.floor(atUs / 5e5) === faults.length);

@@ -57,7 +57,7 @@ test('a path that cannot be resolved is an error, not a missing volume', async (
   await assert.rejects(find('loop'), { code: 'ERR_DWCP_STORAGE', message: /loop: ELOOP/ });
 });
 
-test('an equal inode does not prove identity, and a storage snapshot lacks the newest probe', async () => {
+test('an equal inode does not prove two images the same, and a snapshot without the newest marker counts as different', async () => {
   await probe(write('c.raw'));
   const snapshot = await find('c.raw');
   const identity = await probe('c.raw', 'migration');
@@ -65,14 +65,14 @@ test('an equal inode does not prove identity, and a storage snapshot lacks the n
   assert.equal(compareVolumeIdentity({ ...identity, probe: null }, snapshot), 'unknown');
 });
 
-test("concurrent dry runs keep each other's probes, and never displace the probe recorded in the log", async () => {
+test("concurrent dry runs keep each other's identity markers, and never evict the marker recorded in the log", async () => {
   const logged = await probe(write('d.raw'));
   await Promise.all(Array.from({ length: 34 }, () => probe('d.raw', 'migration')));
   const found = await find('d.raw');
   assert.deepEqual([compareVolumeIdentity(logged, found), found?.probes?.length], ['same', 33]);
 });
 
-test('a deleted probe file needs renewal for its own image, but not for a different file', async () => {
+test('a deleted identity marker file needs renewal for its own image, but not for a different file', async () => {
   const identity = await probe(write('e.raw'));
   assert.equal(needsIdentityRenewal(identity, await find('e.raw')), false);
   fs.rmSync(join(root, '.e.raw.dwcp'));
@@ -80,7 +80,7 @@ test('a deleted probe file needs renewal for its own image, but not for a differ
   assert.equal(needsIdentityRenewal(identity, await find(write('f.raw'))), false);
 });
 
-test('without inodes, a probe is renewed while the path leads to the same file', async () => {
+test('without inode numbers, a lost identity marker is renewed only if the path still leads to the same file', async () => {
   const identity = { ...(await probe(write('g.raw'))), inode: null, probe: 'deleted' };
   const found = await find('g.raw');
   assert.deepEqual(
@@ -89,7 +89,7 @@ test('without inodes, a probe is renewed while the path leads to the same file',
   );
 });
 
-test('a matching inode number without a birth time is overruled by a different probe', async () => {
+test("a file with a used volume's inode number but no known birth time is a different volume if its marker differs", async () => {
   const own = await probe(write('h.raw'));
   const used = { ...own, inode: { number: own.inode?.number ?? '', bornNs: null } };
   const found = (await find('h.raw')) ?? assert.fail();
@@ -99,7 +99,7 @@ test('a matching inode number without a birth time is overruled by a different p
   assert.deepEqual(verdicts, [true, false, true]);
 });
 
-test('a LUN is treated as possibly the same volume as a file or Ceph image behind a gateway', async () => {
+test("a LUN's identity is not comparable with that of a file or Ceph image, which a gateway could export as that LUN", async () => {
   const { identity } = await device('sdx', lun(8));
   const others = [await probe(write('i.raw')), { ...identity, issued: ['rbd:f'] }, identity];
   assert.deepEqual(
@@ -108,7 +108,7 @@ test('a LUN is treated as possibly the same volume as a file or Ceph image behin
   );
 });
 
-test('a large device that was written to needs --overwrite, even if its sampled blocks are unchanged', async () => {
+test("a VM's former device that has since been written to needs --overwrite, even if its sampled blocks are unchanged", async () => {
   const samples = { digests: [], summary: 's', isBlank: false, isWhole: false };
   const found = { ...(await device('sdy', {})), writes: '2' };
   const evidence = { found, samples, sources: [], sourceEpoch: 2, usedAs: null };
@@ -142,7 +142,7 @@ async function device(name: string, attributes: object, ...lower: string[]): Pro
 const lun = (number: number) => ({ 'device/wwid': `naa.6001405aabbccdd${number}` });
 const volume = (id: string) => ({ 'dm/uuid': `LVM-${'g'.repeat(32)}${id}` });
 
-test('a LUN has the same identity through multipath, and overlaps only with its own parts', async () => {
+test('a LUN has the same identity through multipath, and overlaps its partitions, which do not overlap each other', async () => {
   const { identity: disk } = await device('sda', lun(1));
   await device('sdb', lun(1));
   assert.equal(

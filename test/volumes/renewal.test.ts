@@ -72,7 +72,7 @@ function runVm(t: TestContext, isShared: boolean) {
 }
 
 for (const isShared of [true, false]) {
-  test(`an unchanged ${isShared ? 'shared' : 'local'} file is not examined again`, async (t) => {
+  test(`the identity of an unchanged ${isShared ? 'shared' : 'local'} disk image is not read again at the next poll`, async (t) => {
     const { look: inspect } = runVm(t, isShared);
     assert.equal((await inspect()).records, 1);
     assert.deepEqual(await inspect(), { finds: 0, records: 0 });
@@ -89,7 +89,7 @@ const DAMAGE: Readonly<Record<string, (probe: string) => void>> = {
 };
 
 for (const [how, damage] of Object.entries(DAMAGE)) {
-  test(`a probe file that is ${how} is renewed at the next poll`, async (t) => {
+  test(`an image's identity marker file that is ${how} is renewed at the next poll`, async (t) => {
     const { look: inspect, probe } = runVm(t, true);
     await inspect();
     damage(probe);

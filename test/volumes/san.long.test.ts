@@ -111,7 +111,7 @@ test('overwriting is refused if both the source and the target volume are blank'
   await refused('new', overwriting(local('new')), /as blank as/);
 });
 
-test('following the hints migrates a VM to a blank volume instead of one with data, and back to its old volume', async (t) => {
+test('a target volume with other data is refused, but a VM can migrate to a blank volume and back to its old one', async (t) => {
   if (!attach('lv', 'a', DATA) || !attach('lv', 'b', OTHER) || !attach('free', 'b', BLANK))
     return t.skip(NO_LOOP);
   await start('lv', local('lv'));
@@ -147,7 +147,7 @@ test('a disk that other VMs may write to is not copied', async () => {
   await refused('quorum', { disks: 'auto' }, /share-rw=on/);
 });
 
-test('a copy of a disk at a shared path blocks migration, and blocks a start until it is declared current', async () => {
+test("a host with only a copy of a shared disk refuses the VM's migration, and its start until --disks-are-current", async () => {
   fs.mkdirSync(at('a', 'nfs'));
   fs.writeFileSync(at('a', 'nfs/db.raw'), DATA);
   await start('db', local('nfs/db.raw'), true);

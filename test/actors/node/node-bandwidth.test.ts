@@ -80,7 +80,7 @@ test('a bandwidth limit set before a link is up applies when the link connects a
   assert.equal(rates.get('b'), 30);
 });
 
-test('the CPU limit caps the bandwidth of sending links, and leaves an idle link a share to start with', () => {
+test('the CPU limit becomes a bandwidth limit shared by the busy links, and an idle link still gets a nonzero limit', () => {
   const { table, rates, up, view } = wire();
   const sent = new Map([
     ['b', 0],

@@ -9,7 +9,7 @@ import type { InstantOwnership } from './instant-ownership.ts';
 import { launch, newLog, newStorage, startTestNode, states, stop } from './node-world.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
-it('at startup, a node unregisters its own VMs with invalid names that an earlier release logged', async () => {
+it("at startup, a node unregisters those of its own VMs that have an invalid name in the cluster's log", async () => {
   const log = newLog();
   for (const vm of ['', 'a/b', 'Web Server 01']) log.apply({ type: 'register', vm, host: 'a' });
   log.apply({ type: 'register', vm: '..', host: 'b' });

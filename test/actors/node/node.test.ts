@@ -140,7 +140,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('abort a logged migration that the source is not running, so that the VM can migrate again', async () => {
+  it("abort a migration that is in the cluster's log but unknown to its source, so that the VM can migrate again", async () => {
     const { log, a, b } = await pairWithGuest();
     const prepared = { type: 'prepare', vm: 'vm', epoch: 1, from: 'a', to: 'c' } as const;
     log.hasQuorum = false;
@@ -262,7 +262,7 @@ describe('two nodes', () => {
     await stop(a, b);
   });
 
-  it('find a migrated VM after a restart by its arrival record if its VM record could not be stored', async () => {
+  it("find a migrated VM again after the destination restarts, even if its disk was too full for the VM's record", async () => {
     const storage = newStorage();
     const full: Storage = {
       list: (prefix, done) => storage.list(prefix, done),

@@ -13,7 +13,7 @@ function switchover(migrationId: string, epoch: number) {
   return { key: `fence/${migrationId}`, value: encodeRecordValue({ kind: 'fence', value }) };
 }
 
-test('a restarted agent deletes the switchover record of a VM process that has migrated again since', async () => {
+test('a restarted agent that finds two switchover records for the same VM process deletes the older record', async () => {
   const records = [switchover('old', 2), switchover('new', 4)];
   const removed: string[] = [];
   const storage: Pick<Storage, 'list' | 'remove'> = {

@@ -57,7 +57,7 @@ test('a finished migration shows its duration and downtime, or its error and hin
   assert.equal(new MigrationSummarizer().tell(failed, 0).sentence, 'host b is full. Free some.');
 });
 
-test('the progress bar advances in the first round, and a destination without rates shows no stall warning', () => {
+test('the progress bar advances in the first round, and a zero transfer rate at the destination is not shown as a stall', () => {
   assert.equal(new MigrationSummarizer().tell({ ...running, round: 0 }, 0).share, 0.5);
   const arriving = { ...running, side: 'destination', goodputBytesPerSec: 0 } as const;
   const teller = new MigrationSummarizer();

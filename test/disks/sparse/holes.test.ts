@@ -169,7 +169,7 @@ for (const disk of DISKS) {
   });
 }
 
-it('a digest read ends after 32 MiB of data, however sparse the data is', async () => {
+it('hashing a sparse disk reads 32 MiB of data per batch, however large the holes in between are', async () => {
   const offsets = Array.from({ length: 33 }, (_, at) => at * 2 ** 38);
   const file = makeRaw(join(directory, 'spread'), offsets, MIB);
   const disk = copiedDisk({ file, sizeBytes: RAW_BYTES });

@@ -87,7 +87,7 @@ for (const isOlder of [false, true]) {
   }
 }
 
-test('closing an image fails if a zeroed block still holds its old data', async (context) => {
+test('closing a target image fails with EIO if the NBD server silently ignored a request to zero a block', async (context) => {
   // An image connects on the event loop, so the tap needs another.
   const tap = new Worker(new URL('nbd-tap.js', import.meta.url), {
     workerData: [socketPath, serverPath, { ignoresZeros: true }],

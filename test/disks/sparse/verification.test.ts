@@ -62,7 +62,7 @@ function verify(
 
 const DATA = [5, 2 ** 31, 2 ** 32 - 1];
 
-test('verifying a sparse disk sends one digest block per read of data, and none for holes', () => {
+test('verifying a sparse disk sends batches of page hashes only for its data, and none for its holes', () => {
   const { blocks, differentPages } = verify(DISK_BYTES_MAX, DATA, DATA);
   assert.deepEqual([blocks.length, differentPages], [3, 0]);
 });
@@ -79,7 +79,7 @@ test('verification finds data on either host where the other host has a hole', (
   }
 });
 
-test('an older destination receives digest blocks with a single run of limited length', () => {
+test('for an older destination, each batch of page hashes covers one contiguous range of limited length', () => {
   const { blocks, differentPages } = verify(2 ** 28, [5, 20_000], [5, 50_000], true);
   assert.ok(
     blocks.every((block) => block.length === 1 && totalPageCount(block) <= DIGEST_BLOCK_PAGES),

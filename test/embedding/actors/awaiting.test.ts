@@ -89,7 +89,7 @@ test('an ask that timed out is still handled, and its late reply is not delivere
   assert.equal((await asked).message, '3');
 });
 
-test('a promise of a crashed actor instance has no effect, whether it resolves or rejects', async (context) => {
+test("a handler's promise that resolves or rejects after its actor has crashed does not affect the restarted actor", async (context) => {
   const { puppet, calls, call, rest, exceptions } = startPuppet(context);
   for (const index of [0, 1]) {
     const asks = [puppet.ask({}), puppet.ask({})].map((ask) => assert.rejects(ask, CRASHED));

@@ -143,7 +143,7 @@ test('in a large cluster, a message opens a link on demand, whichever host initi
 });
 
 /** "c" has joined through "a". It has "b" neither in its options nor, at first, in its log. */
-test('a message to an unknown host waits until the log is read, and then is delivered or fails as unknown peer', () => {
+test('a joining host holds messages for unknown hosts until it learns the members, then delivers or fails them', () => {
   const sinks = new Sinks(['a', 'b', 'c'], ['c']);
   const { group } = sinks;
   const faults: string[] = [];

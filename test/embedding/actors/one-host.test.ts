@@ -128,7 +128,7 @@ test('the numbers of pending asks and of timers are limited', async (context) =>
   );
 });
 
-test("frames wait while the link's mailbox is full, and keep their order", async (context) => {
+test("messages to a remote actor wait while the link's mailbox is full, and are then sent in order", async (context) => {
   const { actor, router } = startHost(context, []);
   const sent: number[] = [];
   let isFull = true;

@@ -92,7 +92,7 @@ test('invalid startAgent options are refused with their cause, and a failed star
   assert.equal(await host.askName(), 'a');
 });
 
-test('a restarted node gets its actors and onStart before it admits VMs, after the previous onStart has ended', async (t) => {
+test('on a node restart, onStart runs again after its previous call has ended and before the node accepts VMs', async (t) => {
   const host = await setUpHost(t);
   const steps: string[] = [];
   const agent = await start(host, {
@@ -124,7 +124,7 @@ test('a restarted node gets its actors and onStart before it admits VMs, after t
   assert.deepEqual(steps, [...run, ...run]);
 });
 
-test('without onStart, an agent restarts its node only if no handler registration would be lost', async (t) => {
+test('without onStart, an agent restarts a halted node, unless that would lose a handler registered on the node', async (t) => {
   const host = await setUpHost(t);
   const agent = await start(host);
   const first = agent.node;
@@ -141,7 +141,7 @@ test('without onStart, an agent restarts its node only if no handler registratio
   assert.match(reason, /would lack its call of accept/);
 });
 
-test('even with onStart, an agent halts instead of restarting if a registration on agent.node would be lost', async (t) => {
+test('an agent halts instead of restarting its node if a handler was registered on agent.node outside onStart', async (t) => {
   const agent = await start(await setUpHost(t), {
     onStart: (_, { signal }) => signal.addEventListener('abort', () => assert.fail('planted')),
   });

@@ -19,7 +19,7 @@ test("after a process pause, the clock's onResume callback runs before an overdu
   assert.deepEqual(order.slice(0, 2), ['watcher', 'timer']);
 });
 
-test('reading the signal of an expired lease term shows it as aborted at once', () => {
+test('the abort signal of an expired lease reads as aborted at once, without waiting for a timer', () => {
   const overdue = (): AbortSignal => {
     const controller = new AbortController();
     const lease = { name: 'job', token: 1, cluster: '' };

@@ -152,7 +152,7 @@ test('a fetch function saved before the simulator was loaded is blocked in a sim
   assert.equal((await violationOf(() => early.fetch(url)))?.checker, 'tripwire');
 });
 
-test("neither a mock nor a module being loaded can read real files as Node's module loader does", async (t) => {
+test('in a simulation, a saved readFileSync cannot read real files, even from a mock or while a module loads', async (t) => {
   const module = join(directory, 'reading.cjs');
   fs.writeFileSync(module, 'globalThis.readEarly(__filename)');
   Reflect.set(globalThis, 'readEarly', early.fs.readFileSync);
@@ -177,7 +177,7 @@ let outside: Promise<unknown>;
 let wake: () => void;
 
 for (const [what, wait] of Object.entries(WAITS)) {
-  test(`an agent woken by ${what} after its simulation has ended cannot run a command`, async () => {
+  test(`an agent woken by ${what} after its simulation has ended cannot spawn a process`, async () => {
     outside = new Promise<void>((resolve) => {
       wake = resolve;
     });
@@ -196,7 +196,7 @@ for (const [what, wait] of Object.entries(WAITS)) {
   });
 }
 
-test('code from before the run that an agent wakes cannot run a command', async () => {
+test('a callback created outside a simulation cannot spawn a process when a simulated agent triggers it', async () => {
   const touch = () => execFileSync('touch', [path]);
   const jobs = new EventEmitter();
   const worker = assert.rejects(once(jobs, 'job').then(touch), TripwireError);
@@ -206,7 +206,7 @@ test('code from before the run that an agent wakes cannot run a command', async 
   await worker;
 });
 
-test("stopping a node after its run does not run the agent's clean-up", async () => {
+test("stopping a node after its simulation has ended does not run the agent's abort listeners", async () => {
   const nodes: DwcpNode[] = [];
   await runToEnd((node, { signal }) => {
     nodes.push(node);
@@ -233,7 +233,7 @@ test('the blocked calls of the earlier tests had no real effect, and real I/O st
   assert.ok(socket.constructor === net.Socket && socket instanceof net.Socket);
 });
 
-test('harmless system queries and require use the real system in a simulation', async () => {
+test('in a simulation, require() and harmless queries such as os.cpus() and process.cwd() use the real system', async () => {
   const read = (): unknown[] => [
     ...[os.cpus().length, os.tmpdir(), os.userInfo(), `${os.platform}`, net.isIP(host)],
     ...[process.cwd(), process.umask(), process.getuid?.(), process.memoryUsage.rss() > 0],

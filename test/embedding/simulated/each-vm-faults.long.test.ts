@@ -90,7 +90,7 @@ async function runSeed(seed: number): Promise<{ arrivals: number; refusals: numb
   };
 }
 
-test("under faults, no VM runs on a host before eachVm's prepare has resolved or after it was undone", async (context) => {
+test("under faults, a VM runs on a host only after eachVm's prepare handler finishes and until its work is undone", async (context) => {
   const total = { arrivals: 0, refusals: 0 };
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const { arrivals, refusals } = await runSeed(seed);

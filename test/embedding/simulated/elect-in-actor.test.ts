@@ -6,7 +6,7 @@ import { defineActor } from '../../../src/index.ts';
 import { until } from '../../util/until.ts';
 import { boom, runToEnd, violationOf } from './agents.ts';
 
-test("a restarted actor's call of elect replaces that of its crashed instance", async () => {
+test('an actor that crashes and calls elect() again on restart ends its old lease term and gets a new one', async () => {
   const terms: AbortSignal[] = [];
   const controller = defineActor({
     name: 'controller',

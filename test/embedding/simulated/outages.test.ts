@@ -36,7 +36,7 @@ test('default fault plans include outages longer than every timeout, host loss a
   );
 });
 
-test('a fault plan with explicit kinds, a maximum fault duration or clients has no long outage or host loss', () => {
+test('a fault plan that sets kinds, faultMaxUs or clients contains no long outage and no host loss', () => {
   const shapes: Partial<PlanShape>[] = [{ kinds: ['crash'] }, { faultMaxUs: 1e6 }, { clients: 1 }];
   for (const more of shapes) {
     const faults = faultsOf({ ...SHAPE, ...more });
@@ -48,7 +48,7 @@ test('a fault plan for two hosts has no host loss, because the survivor would ha
   assert.ok(!faultsOf({ ...SHAPE, hosts: 2 }).some(({ kind }) => kind === 'host-loss'));
 });
 
-test('only a fault marked as long continues after chaosUs, and the timeouts that it causes are counted', async () => {
+test('only a fault marked as long outlasts the fault injection phase, and the timeouts that it causes are counted', async () => {
   const cut: Fault = { kind: 'partition', side: [0], oneWay: false, atUs: 0, forUs: 12_000_000 };
   const agent: Agent = async (node, { sleep }) => {
     await sleep(100);
@@ -63,7 +63,7 @@ test('only a fault marked as long continues after chaosUs, and the timeouts that
   assert.deepEqual([ok, errors, faults['long partition']], [true, { ERR_DWCP_TIMEOUT: 1 }, 1]);
 });
 
-test('pause-at-write delays a write until after a later one, unless the write is conditional', async () => {
+test('a write delayed by a pause-at-write fault overwrites a newer write, unless it is conditional on the revision', async () => {
   const fault: Fault = { kind: 'pause-at-write', atUs: 300_000, forUs: 5_000_000, long: true };
   const lastWriter = async (isConditional: boolean) => {
     let last: string | undefined;
@@ -115,7 +115,7 @@ test("a clean stop completes the node's observables, and errors on other hosts s
   assert.equal((await run(STOP, { agent: aborting })).violation?.checker, 'unhandled-rejection');
 });
 
-test('an agent that ignores its abort signal is killed, and the wait does not count against the time to settle', async () => {
+test('a simulated agent that ignores its abort signal is killed after 5 s and restarted, and the run still passes', async () => {
   const lives: { abortedAtMs: number; lastTickAtMs: number }[] = [];
   const agent: Agent = ({ id }, { signal }) => {
     const life = { abortedAtMs: Number.NaN, lastTickAtMs: Number.NaN };
@@ -133,7 +133,7 @@ test('an agent that ignores its abort signal is killed, and the wait does not co
   assert.deepEqual([violation, secondsUntilKilled, lives.length], [null, 5, 2]);
 });
 
-test('a lost host is not brought back if the other hosts settle without it', async () => {
+test('the simulator does not revive a lost host if the settled callback returns true without that host', async () => {
   let ids: string[] = [];
   const { violation } = await run(LOSS, {
     guests: { 'host-2': ['x'] },
@@ -145,7 +145,7 @@ test('a lost host is not brought back if the other hosts settle without it', asy
   assert.deepEqual([violation, ids], [null, ['host-0', 'host-1']]);
 });
 
-test('a settled condition that needs the lost host fails the run only if survivesHostLoss is set', async () => {
+test('if the settled callback needs a lost host, the host is revived, or with survivesHostLoss the run fails', async () => {
   const needsAll: Partial<ClusterOptions> = {
     guests: { 'host-2': ['x'] },
     settled: (nodes) => nodes[2]?.guests()[0]?.state === 'running',

@@ -170,7 +170,7 @@ test('a run fails if its settled callback never returns true', async () => {
 
 const WITH_VM = { hosts: 3, guests: { 'host-0': ['x'] }, timing: {} };
 
-test('the one-runner checker detects an agent that restarts the VM of a host that is only partitioned', async () => {
+test('a run fails for a duplicate running VM if an agent restarts the VM of a host that is only partitioned', async () => {
   const agent: Agent = async (node) => {
     if (node.id !== 'host-1') return;
     await until(() => node.claim('x', 'agent'), 'the claim', {

@@ -70,7 +70,7 @@ test(
 );
 
 test(
-  'a hole that is filled before its slice of RAM is sent is included, and reported if it is punched again',
+  'a RAM hole written before the first round reaches it is sent, and is reported dirty if it is punched later',
   ROOT,
   async (t) => {
     const { holder, next, scan } = await start(t);

@@ -165,7 +165,7 @@ test('a process that maps the RAM file is found even if it has other shared mapp
 const [major = 0, minor = 0] = release().split('.', 2).map(Number);
 const hasQuery = major > 6 || (major === 6 && minor >= 11);
 
-test('an unrelated process is ruled out without reading all its mappings, on Linux 6.11 and later', async (t) => {
+test('on Linux 6.11 and later, the check whether a process maps a RAM file need not read all its mappings', async (t) => {
   const [one, other] = [await startRamHolder(t, 2, 1), await startRamHolder(t, 1, 1)];
   const { device, inode } = other.files[0] ?? assert.fail();
   assert.equal(processAddon.mayShareFile(other.pid, device, inode), true);

@@ -106,7 +106,7 @@ test('a page that arrives after the device state changes neither the RAM nor the
   assert.deepEqual(await loaded(), [FED, digestOf(FED)]);
 });
 
-test("device state that overtakes the last version of a page waits for it, even if the page's CRC is unchanged", async (t) => {
+test("device state that arrives before a page's last version is held until that arrives, even if the CRC is the same", async (t) => {
   await fc.assert(
     fc.asyncProperty(hiddenChanges, async (change) => {
       const { signals, send, endAt, loaded } = await onePage(t);
@@ -161,7 +161,7 @@ async function passWhole(t: TestContext, stream: Buffer) {
   return fed && Buffer.from(expandDigests(fed));
 }
 
-test('a migration stream that is forwarded unchanged is still digested, with the RAM block identified by its size', async (t) => {
+test("pages in a migration stream that is forwarded unchanged are still hashed, from the block with the RAM's size", async (t) => {
   // With this many versions, some are split across two reads.
   const records = [...Array<Buffer>(200).fill(LATE), FED].map((page) => record('ram', 0, page));
   assert.deepEqual(await passWhole(t, streamOf({ module: 9, ram: 1 }, records)), digestOf(FED));

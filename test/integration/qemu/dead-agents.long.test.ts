@@ -237,7 +237,7 @@ test('a migration with local disks keeps the pages and blocks already sent when 
     AGENT_BACK_WITHIN_MS,
   ));
 
-test("an agent that died right after starting a VM clears its own pause record on restart, so later pauses are the operator's", () =>
+test('a restarted agent clears a leftover record that says dwcp paused a VM, if the VM is in fact running', () =>
   withHosts(async (hosts) => {
     const { cluster } = hosts;
     await start(hosts, NOISY);

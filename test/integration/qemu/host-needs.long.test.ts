@@ -168,7 +168,7 @@ test("a copied disk image belongs to the VM's user, so the destination QEMU can 
   await on('b').stopVm('own', true);
 });
 
-test('a defined VM starts and migrates as its user, and is refused if the user is missing or another owns its disk', async () => {
+test('a defined VM starts and migrates as its Unix user, but does not start if that user is missing or another owns its disk', async () => {
   const disk = join(cluster.shared, 'defined.raw');
   makeDisk(disk, 54_321);
   const define = (...user: string[]) =>

@@ -11,7 +11,7 @@ test('a VM with more video memory than RAM takes the direct path', () =>
     await countsOn(hosts.watch, 2);
   }));
 
-test('a VM with a large memory module migrates when post-copy is allowed, and only its base RAM is verified', () =>
+test('with post-copy allowed, a VM with a large DIMM migrates, but is unverified because only base RAM is compared', () =>
   withHosts(async (hosts) => {
     await start(hosts, [
       ...GUEST.map((arg) => (arg === '64M' ? '64M,slots=1,maxmem=1G' : arg)),

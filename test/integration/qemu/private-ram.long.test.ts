@@ -41,5 +41,5 @@ async function migrateAround(hosts: Hosts): Promise<void> {
   await countsOn(watch, 10);
 }
 
-test('private RAM is sent over a dedicated connection unless bandwidth is limited, and becomes shared on request', () =>
+test("private RAM uses QEMU's own TCP connection unless bandwidth is limited, and is converted to shared RAM on request", () =>
   withHosts(migrateAround, 'datacenter', 2000, 'off'));

@@ -96,7 +96,7 @@ function overTrustedNetwork(work: Parameters<typeof withHosts>[0]): Promise<void
   return withHosts(work, 'datacenter', 2000, 'off');
 }
 
-test('a stream forwarded unchanged is verified before the resume if that fits the downtime limit, else afterwards', () =>
+test("RAM sent in QEMU's unmodified stream is verified before the resume if the downtime limit allows, else afterwards", () =>
   overTrustedNetwork(async (hosts) => {
     const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
     await start(hosts, [...MACHINE, ...unshared, ...COUNTER]);

@@ -138,7 +138,7 @@ test("a migration is refused if the destination's firmware has a different size"
   await isRefused({ to: 'c' }, 'ERR_DWCP_INCOMPATIBLE', /pc\.bios .* bytes at the source/);
 });
 
-test("a VM whose RAM cannot be verified in QEMU's migration stream is refused if post-copy requires that stream", async () => {
+test("a migration that allows post-copy is refused if the VM's RAM can be verified only on the direct path", async () => {
   await start('a', [
     ...['-m', '64M,slots=1,maxmem=1G', '-object', 'memory-backend-memfd,id=more,size=64M,share=on'],
     ...['-device', 'pc-dimm,memdev=more'],

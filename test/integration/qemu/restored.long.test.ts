@@ -187,7 +187,7 @@ test("a restarted agent restores QEMU's migration settings, at the source and at
   await comesBack('b', settings);
 });
 
-test('the capabilities that an earlier release left on are turned off after an upgrade', async () => {
+test('QEMU migration capabilities that an earlier release left on are turned off after an upgrade', async () => {
   await start(GUEST);
   const settings = await settingsOn('a');
   await cluster.crash('a');

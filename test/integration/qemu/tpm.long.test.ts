@@ -142,7 +142,7 @@ test('a TPM 1.2 migrates, and its swtpm exits when QEMU crashes', async () => {
   await until(() => swtpmsOn('b').length === 0, 'the swtpm ends');
 });
 
-test('an encrypted TPM state migrates only to an swtpm already started with the key, which a dry run leaves running', async () => {
+test('an encrypted TPM state migrates only if the destination already runs swtpm with the key; a dry run leaves it running', async () => {
   writeFileSync(join(shared, 'key'), 'ab'.repeat(16));
   const options = [join(local, 'secret'), '--tpm2', '--key', `file=${shared}/key`] as const;
   await adopt('secret', ...options);

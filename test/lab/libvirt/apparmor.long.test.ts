@@ -32,7 +32,7 @@ test('domains migrate under AppArmor, and stay confined', async (t) => {
     );
 
     await t.test(
-      'under a confined libvirtd, the hook keeps the owner of a shared image when the domain stops',
+      "under a confined libvirtd, dwcp's hook preserves a shared image's file ownership when the domain stops",
       async () => {
         const owner = () => a.run('stat', '-c', '%U %z', data);
         const before = await owner();

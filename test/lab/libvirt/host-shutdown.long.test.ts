@@ -107,7 +107,7 @@ test('every kind of VM shuts down cleanly before its host, and a host that annou
   });
 });
 
-test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, or shut down without an agent or quorum', async () => {
+test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, but shut down if agent and quorum are gone', async () => {
   await withLibvirtCluster({ settings: { shutdown: { vms: 'migrate' } } }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await startDefined(a, 'pinned');

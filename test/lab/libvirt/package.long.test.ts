@@ -58,7 +58,7 @@ test('the package built from commit 5b17db69 is upgraded host by host while doma
   });
 });
 
-test('removing the package never leaves a domain unable to start without saying so', (t) =>
+test('removing the package is refused, or prints recovery steps, if it would leave a domain unable to start', (t) =>
   withLibvirtCluster({}, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await Promise.all([adopt(a, 'web', WEB), adopt(b, 'db', DB)]);

@@ -18,7 +18,7 @@ const ask = <T>(call: (done: Completion<T>) => void): Promise<T> =>
     call((got) => (got.ok ? resolve(got.value) : reject(got.error))),
   );
 
-test('the RPC client controls a real domain, and a migration job lasts as long as the process that keeps its connection', async () => {
+test('the RPC client controls a real domain, and a migration job lasts while a helper process holds its connection open', async () => {
   await withLibvirtCluster({ hosts: ['a'], dwcp: 'none' }, async (lab) => {
     const host = lab.host('a');
     await lab.define('a', { name: 'vm1', disk: { on: 'shared' } });

@@ -90,7 +90,7 @@ test("Ceph's exclusive lock passes to the destination without a long stall or bl
   await lab.dwcp('a', 'vm', 'stop', 'web', '--force');
 });
 
-test("a Ceph image has the same identity every time, with its cluster's fsid", async () => {
+test("repeated queries of a Ceph image's identity return the same cluster fsid, pool id and image id", async () => {
   const c = lab.host('c');
   await cephImage(c, 'asked');
   const ask = `$(dpkg -L dwcp | grep Release/dwcp-rbd-id) '' '' '' vms '' asked`;

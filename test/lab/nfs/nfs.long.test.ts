@@ -71,7 +71,7 @@ after(async () => {
   await cluster.stop();
 });
 
-test('a VM on NFS migrates there and back, and its disk is proven to be the same', async (t) => {
+test('a VM on NFS migrates to another host and back, and its disk is proven shared instead of copied', async (t) => {
   const firmware = join(cluster.shared, 'guest.rom');
   const symbols = ['PAGES=64', 'PAGES_PER_TICK=1', 'TICKS_PER_SEC=4', 'NO_KVMCLOCK=1'];
   const assemble = ['scripts/guests/counter.mjs', firmware, 'rewriter', ...symbols];

@@ -79,7 +79,7 @@ test("a claim on a VM needs another voter's attestation for that claimant, made 
   );
 });
 
-test('an era ends when a quorum approves the same reconfiguration, and no later entry changes its final state', () => {
+test('a consensus era ends when a quorum approves the same reconfiguration, and later entries change nothing', () => {
   const log = new Log();
   const voterKeys = [...'abcde'].map((host, at) => simulatedVoterKey(host, at));
   const adding: EraProposal = { engine: 'pbft', adds: 'e', removes: null, voterKeys };

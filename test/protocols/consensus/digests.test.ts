@@ -23,7 +23,7 @@ test('state digests are compared only at equal log indexes, in whatever order th
   assert.deepEqual(tell('a 7 x'), ['mismatch', 'mismatch', 'outvoted']);
 });
 
-test('a host is outvoted only by a quorum: repeated digests and those of non-voters do not count', () => {
+test("a host's state counts as diverged only if a quorum disagrees, ignoring repeated digests and non-voters", () => {
   const tell = hostAmong(['a', 'b', 'c', 'd']);
   const effects = tell('a 7 x', 'b 7 y', 'b 7 y', 'b 7 y', 'e 7 y', 'f 7 y', 'c 7 y');
   assert.deepEqual(effects, ['mismatch', 'mismatch', 'mismatch', 'mismatch']);

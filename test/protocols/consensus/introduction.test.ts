@@ -115,7 +115,7 @@ describe('a starting voter', () => {
     ).type;
   };
 
-  it('votes if no peer knows an earlier start of it, or if the known start is in its own history', () => {
+  it("votes if no peer remembers an earlier boot of this voter, or if that boot is in the voter's own history", () => {
     assert.equal(verdict(raft, '', 'a0', {}), 'vote');
     for (const own of [{}, ...history]) assert.equal(verdict(raft, 'b', 'a1', own), 'vote');
   });
@@ -135,7 +135,7 @@ describe('a starting voter', () => {
     assert.equal(verdict(raft, 'b', 'a0', { era: 3 }), 'abstain');
   });
 
-  it('under PBFT halts only if more than f voters contradict it, and not for a new data directory', () => {
+  it('under PBFT halts only if more than f voters remember a boot that it lacks, and not for a new data directory', () => {
     assert.equal(verdict(pbft, 'bxy', 'a1', { bootCount: 4 }), 'vote');
     assert.equal(verdict(pbft, 'bc', 'a1', { bootCount: 4 }), 'halt');
     assert.equal(verdict(pbft, 'bcd', 'a0', {}), 'vote');

@@ -22,13 +22,13 @@ const DESCRIBED = domain();
 const LIVE = domain(CHAIN.replace("type='file'", "type='file' index='3'"), END, LABEL);
 const RESTARTED = domain(CHAIN, END, LABEL);
 
-test("neither a restart of libvirtd nor the guest's balloon changes a domain", () => {
+test('XML differences from a libvirtd restart or from ballooning do not count as changes to a domain', () => {
   assert.equal(findDomainChange(DESCRIBED, RESTARTED, LIVE), null);
   const ballooned = DESCRIBED.replace('32768</currentMemory>', '16384</currentMemory>');
   assert.equal(findDomainChange(DESCRIBED, ballooned, LIVE), null);
 });
 
-test('a backing chain that appears is a change, unless the domain is known to have had it', () => {
+test("a backing chain that appears in a domain's XML counts as a change, unless the domain already had that chain", () => {
   const path = '/domain/devices/disk[1]/backingStore';
   const afterBlockPull = domain(END, END, LABEL);
   assert.equal(findDomainChange(DESCRIBED, afterBlockPull, LIVE), path);
@@ -36,7 +36,7 @@ test('a backing chain that appears is a change, unless the domain is known to ha
   assert.equal(findDomainChange(DESCRIBED, RESTARTED, null), path);
 });
 
-test('any other change is found, also after a restart of libvirtd, and named by its path', () => {
+test("changes to a domain's devices, memory or security label are reported by XML path, even after a libvirtd restart", () => {
   for (const [from, to, path] of [
     ['/cd.iso', '/other.iso', 'devices/disk[2]/source/@file'],
     ['32768</memory>', '65536</memory>', 'memory'],

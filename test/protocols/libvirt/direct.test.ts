@@ -39,7 +39,7 @@ test('the switchover pauses the VM, then sends the last pages, then the device s
   ]);
 });
 
-test('a round that began before the pause does not count as the last', () => {
+test('a copy round that began before the VM paused is followed by a final round', () => {
   const { next } = performing();
   assert.deepEqual(next({ type: 'timer', tag: 'catchUp' }), ['round']);
   assert.deepEqual(next({ type: 'paused' }), []);

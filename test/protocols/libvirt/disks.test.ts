@@ -35,7 +35,7 @@ describe("a domain's disks", () => {
     );
   });
 
-  it('may be an empty drive', () => {
+  it('may include an empty drive, which needs neither copying nor sharing', () => {
     refuseLeftBehind(domain(`<disk type='file' device='floppy'/>`), copying());
   });
 
@@ -86,7 +86,7 @@ describe("a domain's disks", () => {
     );
   });
 
-  it('get their last pass after libvirt has paused the VM, and before it is reported as copied', () => {
+  it('get their final copy pass after libvirt pauses the VM, and before stop-and-copy is reported as complete', () => {
     const machine = new OutgoingDisks(false, false);
     const named = (effects: readonly object[]) =>
       (effects as Record<string, string>[]).map(

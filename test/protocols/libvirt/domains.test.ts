@@ -101,7 +101,7 @@ test('the hook lets an unmanaged domain start, unless another host is adopting i
   assert.equal(steps(asked(scene), BEGIN, DONE)[1], 'ERR_DWCP_NOT_OWNER');
 });
 
-test('adopting a domain first has every host guard against starting it, and registers a running domain before storing its definition', () => {
+test('adopting a running domain blocks its start on every host, then registers it, then stores its definition', () => {
   const scene = new Scene();
   for (const host of ['a', 'b']) scene.log.apply({ type: 'join', host });
   const known = { ...scene.known, isDefined: () => false };
@@ -162,7 +162,7 @@ test("releasing a domain restores libvirt's autostart setting, unless its restor
   assert.equal(last(), 'ok');
 });
 
-test("a running domain's record takes its shared disks from the log, unless the log may be wrong", () => {
+test("a running domain's local list of shared disks is corrected from the log, except after an unconfirmed restore", () => {
   const scene = sceneOf('a', 'a');
   scene.processes = ['d'];
   const fix = (recordedSharedDisks?: readonly string[]): string | undefined => {
@@ -194,7 +194,7 @@ test("libvirt's definitions are reconciled with the log only after the host has 
   assert.equal(fix(sceneOf('b', 'b'), read({ isActive: true })), 'ERR_DWCP_NOT_OWNER');
 });
 
-test("a domain's home host changes when it runs or migrates elsewhere, but not on a claim alone", () => {
+test("the host taken to have a domain's current XML and local files changes with a run or migration, not with a claim", () => {
   const spec = { ...SPEC, epoch: 1 };
   assert.equal(homeHostOf(spec, HISTORY), 'b');
   assert.equal(homeHostOf(spec, { ...HISTORY, ranEpoch: 1, migratedFrom: 'a' }), 'b');
@@ -240,7 +240,7 @@ test('a domain recreated with another UUID blocks booting the old definition unt
   assert.equal(follow({ type: 'domainRead', domain: null }), undefined);
 });
 
-test("a domain's saved memory is recorded in the log despite a conflicting earlier write", () => {
+test("recording a domain's saved memory in the log is retried after a write conflict", () => {
   const saved = read({ isSaved: true });
   const lost: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_USAGE', 'not saved') };
   const all = steps(

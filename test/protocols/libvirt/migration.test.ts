@@ -73,14 +73,14 @@ test("a domain counts as frozen only if the migration job's connection then repo
   }
 });
 
-test('a domain whose job is lost after Perform is not frozen', () => {
+test("a domain is not frozen for switchover if its migration job is lost after libvirt's Perform phase", () => {
   const { next, answer } = performing('stopAndCopy');
   answer('performing');
   assert.deepEqual(next({ type: 'broke', error: DOWN }), ['fail']);
   assert.deepEqual(next({ type: 'fence' }), ['fence false']);
 });
 
-test('a round ends when the next pass has begun and the link is drained', () => {
+test('a copy round ends once QEMU has begun its next pass over RAM and the link has delivered its queued data', () => {
   const { next, answer } = performing('round');
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 1 } }), []);
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 2 } }), ['setReading', 'drain']);
@@ -123,7 +123,7 @@ test("the domain XML and addresses are stripped from a peer's migration cookie",
   assert.throws(() => readDomainLaunch({ uuid: '../x' }), /invalid description/);
 });
 
-test('a cookie keeps a valid address for SPICE viewers', () => {
+test('a filtered migration cookie redirects SPICE viewers only if its address and port are valid', () => {
   const redirects = (listen: string, port: number): boolean =>
     redirectsSpiceViewers(
       filterCookie(

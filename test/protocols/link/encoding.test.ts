@@ -22,7 +22,7 @@ function chosen(facts: Partial<EncodingFacts>): string {
   return `${reason} at ${wire === undefined ? 'any rate' : wire / 1e6}`;
 }
 
-test('pages are encoded while the network or a limit is slower than the processors', () => {
+test('pages are encoded instead of sent raw if the network or a bandwidth limit is slower than encoding', () => {
   assert.equal(chosen({}), 'raw');
   assert.equal(chosen({ networkBytesPerSec: 1180e6 }), 'raw');
   assert.equal(chosen({ networkBytesPerSec: 118e6 }), 'network at 118');
@@ -33,7 +33,7 @@ test('pages are encoded while the network or a limit is slower than the processo
   assert.equal(chosen({ networkBytesPerSec: 12e6, limitBytesPerSec: 30e6 }), 'network at 12');
 });
 
-test('a hybrid link counts as slow until a high rate has been measured', () => {
+test('a link in hybrid mode encodes pages until a high network rate has been measured', () => {
   for (const isPinned of [false, true]) {
     const hybrid = { mode: 'hybrid', isModePinned: isPinned } as const;
     assert.equal(chosen(hybrid), 'mode at any rate');

@@ -173,7 +173,7 @@ test('traffic is encrypted if either side asks for it, with the longer key, and 
   assert.equal(agreed('aes-256-gcm', 'aes-128-gcm'), 256);
 });
 
-test('a peer that lacks an encryption feature is refused with its name, and one without a valid nonce is refused too', () => {
+test('with encryption required, a peer is refused for a missing feature, which the error names, or an invalid nonce', () => {
   const options = {
     features: ENCRYPTION_FEATURES,
     requiredFeatures: requiredFeaturesFor('aes-256-gcm'),

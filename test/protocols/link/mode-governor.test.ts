@@ -30,7 +30,7 @@ function drive(
   return decision;
 }
 
-test('an assumed link mode can change immediately, while a chosen mode is kept for a minute', () => {
+test("a link's initial mode can change immediately, but the next change waits a minute", () => {
   const governor = new ModeGovernor('datacenter');
   assert.equal(drive(governor, 0, view('internet'))?.to, 'internet');
   assert.equal(drive(governor, 59 * SECOND_US, view('datacenter')), null);

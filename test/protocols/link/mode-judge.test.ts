@@ -85,7 +85,7 @@ function judgeOf(rttsMs: readonly number[]): ModeClassifier {
   return judge;
 }
 
-test('a mode verdict needs a full window of samples, of which 70 % agree', () => {
+test('a link mode is recommended only after a full window of samples, of which 70 % agree', () => {
   assert.equal(judgeOf(Array(9).fill(80)).verdict('datacenter'), null);
   assert.equal(judgeOf(Array(10).fill(80)).verdict('datacenter')?.mode, 'internet');
   const mixed = (far: number): number[] => [...Array(10 - far).fill(30), ...Array(far).fill(80)];
@@ -93,7 +93,7 @@ test('a mode verdict needs a full window of samples, of which 70 % agree', () =>
   assert.equal(judgeOf(mixed(6)).verdict('datacenter'), null, 'six of ten');
 });
 
-test('a mode verdict reports what the samples agree on and since when', () => {
+test('a link mode recommendation reports its reason, its confidence and since when the samples agree', () => {
   const verdict = judgeOf([...Array(3).fill(30), ...Array(7).fill(80)]).verdict('datacenter');
   assert.equal(verdict?.sinceUs, 3000);
   assert.equal(verdict?.confidence, 0.7);

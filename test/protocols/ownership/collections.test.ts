@@ -41,7 +41,7 @@ function copyOf(machine: OwnershipMachine): OwnershipMachine {
   return copy;
 }
 
-test('before the format upgrade, a batch gets the same result as a command that an older release cannot decode', () => {
+test('before the format upgrade, a batch of document writes is treated as an unknown command', () => {
   const { machine } = new LoggedVm('pbft', false);
   const before = machine.encode();
   const bytes = encodeCommand(batch('a', put('k', '1')));
@@ -95,7 +95,7 @@ test('a forced recovery invalidates every revision that the lost log may have us
   assert.deepEqual(run(copyOf(unused), batch('a', put('k', '2'))), [`written ${2 ** 32 + 1}`]);
 });
 
-test('a snapshot reports its net changes in the order of the log', () => {
+test('restoring a snapshot notifies listeners of only the changed documents, in log order', () => {
   const { machine } = new LoggedVm();
   run(machine, batch('a', put('same', '1'), put('again', '1'), put('gone', '1')));
   const behind = copyOf(machine);

@@ -52,7 +52,7 @@ test('until every initial voter is upgraded, the log treats a document write as 
   assert.deepEqual(machine.encode(), before);
 });
 
-test('while a host of the first release is a member, only that host can be removed', () => {
+test('while a member still runs the first dwcp release, no other host can be removed', () => {
   const machine = bootstrapped('raft', ['a', 'b', 'c']);
   machine.apply({ type: 'begin', host: 'd', bootCount: 1, nonce: 'c0ffee' });
   const dismiss = (host: string) => ({ type: 'dismiss', host, isFenced: false }) as const;
@@ -85,7 +85,7 @@ test("document storage is bounded, and under PBFT one voter's flood of unapprove
   assert.ok(pbft.encode().length < 300_000);
 });
 
-test('a replica that is restored before every entry stays equal to a replica that never is', () => {
+test('a replica restored from a snapshot before every entry has the same results and state as one never restored', () => {
   const command: fc.Arbitrary<OwnershipCommand> = fc.record({
     type: fc.constantFrom('put', 'annotate'),
     host: fc.constantFrom(...HOSTS),

@@ -30,7 +30,7 @@ test('before the format upgrade, run reports and migrations flagged as copying d
   assert.equal(historyOf(log).lastOwner, 'a');
 });
 
-test('a stopped VM keeps its last epoch and its images, also through a snapshot of the log', () => {
+test("the log remembers a stopped VM's last epoch and disk images, even after a restore from a snapshot", () => {
   const log = new LoggedVm()
     .start('a', image('/a/db'))
     .migrate('b', true)
@@ -47,7 +47,7 @@ test('a stopped VM keeps its last epoch and its images, also through a snapshot 
   );
 });
 
-test("only a VM's last owner may report on it, also after it stops, and a duplicate report changes nothing", () => {
+test("only a VM's last owner may report its disk images, even after it stops, and a duplicate changes nothing", () => {
   const log = new LoggedVm().start('a', image('/a/db'));
   const report = { type: 'ran', ...log.run, images: [image('/a/top')] } as const;
   assert.equal(log.apply({ ...report, host: 'b' }), 'otherOwner');
@@ -87,7 +87,7 @@ test('a claim that names no host is ambiguous until the host that lost the previ
   assert.equal(refusal(), null);
 });
 
-test('a local record from before a start no longer proves that a VM is off once the log shows that it ran', () => {
+test("a host's record that it has not yet started a VM is distrusted once the log shows that the VM ran", () => {
   const log = new LoggedVm().start('a').claim('b');
   const verdict = () => {
     const entry = log.machine.get(VM) ?? assert.fail();
@@ -129,14 +129,14 @@ test('VM histories are bounded: unused ones are evicted, and images that do not 
   assert.equal(histories.get('used')?.ranEpoch, 1);
 });
 
-test('a disk keeps its first and its latest files through any number of snapshots', () => {
+test("after many snapshots, a disk's history keeps only its original file name and the most recent ones", () => {
   const log = new LoggedVm().start('a', image('/0'));
   for (let count = 1; count <= 40; count += 1) log.report(image(`/${count}`));
   const formerFiles = historyOf(log).images[0]?.formerFiles ?? [];
   assert.deepEqual([formerFiles.length, formerFiles[0], formerFiles.at(-1)], [16, '/39', '/0']);
 });
 
-test('a process of a VM without an owner is killed if the VM has had a later epoch', () => {
+test('a leftover process of an unowned VM is killed if its epoch is outdated, and is registered otherwise', () => {
   const copy = { host: 'a', epoch: 2, isUnlogged: false };
   const verdicts = [1, 2, 3].map((lastEpoch) => localProcessVerdict(copy, null, lastEpoch));
   assert.deepEqual(verdicts, ['register', 'register', 'kill']);

@@ -80,7 +80,7 @@ function assertUnknown(machine: OwnershipMachine, unknown: LeaseCommand | BatchC
   assert.deepEqual(machine.encode(), before);
 }
 
-test('only the latest term of a lease can write, and only until it ends', () => {
+test("a write guarded by a lease succeeds only with the latest term's token, and only until that term ends", () => {
   const verb = fc.constantFrom('acquire', 'stale', 'renew', 'release', 'restart', 'snapshot');
   const step = fc.tuple(verb, fc.constantFrom('a', 'b', 'c'));
   fc.assert(

@@ -76,7 +76,7 @@ test('neither writing nor loading a snapshot copies a document', () => {
   assert.equal(machine.documents.byKey.get('k')?.encoded.buffer, snapshot.buffer);
 });
 
-test('4,096 VMs may have an owner until the entry that begins format 4, and 8,192 after it', () => {
+test('the log holds up to 4,096 registered VMs before the upgrade to data format 4, and 8,192 after it', () => {
   const machine = mixed();
   let count = 0;
   const fill = (): number => {

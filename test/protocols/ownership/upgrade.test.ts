@@ -47,7 +47,7 @@ test('the upgrade waits for a host that joined but never started, and for one th
   assertIgnored(machine);
 });
 
-test('older releases read a boot nonce of this format as support for documents', () => {
+test('hosts that boot with the current nonce format pass the older check for document support', () => {
   assert.deepEqual(begun(INITIAL_VOTERS).hostsPossiblyOnFirstRelease(), []);
 });
 

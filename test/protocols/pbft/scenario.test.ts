@@ -32,7 +32,7 @@ test('the checker detects a member that fails to convict a provably Byzantine me
   assert.equal(lenient, 'lies-convicted');
 });
 
-test('a sample from across the Twins scenarios passes', () => {
+test('PBFT passes an evenly spaced sample of the Twins scenarios, in which two nodes share one identity', () => {
   for (let number = 0; number < TWINS_CASES; number += 4_999)
     assert.equal(runTwinsCase(number), null);
 });

@@ -58,7 +58,7 @@ class Source {
   }
 }
 
-test("when hosts do not trust each other, only a host's own plan can migrate its VMs", () => {
+test('a host that does not trust its peers migrates its VMs only for its own plans', () => {
   const source = new Source();
   source.trustsPeers = false;
   assert.deepEqual([source.order(), source.order({}, 'a')], ['failed', 'migrate moving']);
@@ -84,7 +84,7 @@ test('a migration order is retried only if the source was busy, or under a new o
   assert.equal(source.order({ retries: 1 }), 'migrate moving');
 });
 
-test('a changed bandwidth share is applied once, and a withdrawn order cancels its migration once', () => {
+test('a repeated migration order changes the bandwidth limit only once, and a repeated withdrawal cancels only once', () => {
   const source = new Source();
   source.order();
   source.guest = { migrationId: 'm' };

@@ -118,7 +118,7 @@ test('the estimate of a migration includes its disks', () => {
   assert.equal(Math.round((endMs(10) - endMs(0)) / 1000), 10);
 });
 
-test('if the time runs out during replanning, the new plan is proposed without more checks', () => {
+test('if the dry runs time out during replanning, the new plan is proposed unchecked and marked with the timeout', () => {
   const group = hosts(1, ['b', 'c']);
   const checks = new PlanDryRuns(EVACUATE, group, plan(EVACUATE, group) ?? assert.fail());
   const [check] = checks.step({ type: 'begin' });

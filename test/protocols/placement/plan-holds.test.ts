@@ -52,7 +52,7 @@ test('a plan copies VMs one at a time, holds them all before switchover, then sw
   assert.equal(plan.beat(), 'v2 cutover');
 });
 
-test('a VM that cannot be held, or is on an older release, starts migrating only at the cutover', () => {
+test('a VM whose migration cannot be held, or whose host runs an older release, starts migrating only at the cutover', () => {
   const plan = new Evacuation();
   plan.beat();
   plan.report('v1', { type: 'failed', problem: cannotHoldError('v1', 'its RAM is private') });

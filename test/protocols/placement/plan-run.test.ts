@@ -58,7 +58,7 @@ test('a source that falls silent after the switchover gets time to report its ve
   assert.match(run.plan.moves[0]?.problem?.message ?? '', /whether "v1" arrived unchanged/);
 });
 
-test('a plan waits only a limited time for the still-open migration that delivered its VM', () => {
+test("a plan waits only a limited time for a VM's previous migration to finish before migrating the VM again", () => {
   const open = migrationFacts('v1', 'c', 'a');
   const hosts = [host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)];
   const run = PlanRun.begin(planned(cluster(hosts), EMPTY_A), 'ann');
@@ -165,7 +165,7 @@ test('a VM refused by its destination gets another host, although its source sti
   assert.deepEqual([first, ...orders].map((order) => order?.to).sort(), ['b', 'c']);
 });
 
-test("a destination's refusal is not shown as that of the next destination", () => {
+test('when a VM is redirected after a refusal, the error names the host that refused, not the new destination', () => {
   const idle = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 9), host('c', 9)]);
   const run = PlanRun.begin(planned(idle, EMPTY_A), 'ann');
   run.step({ type: 'beat', nowUs: 0, cluster: idle });

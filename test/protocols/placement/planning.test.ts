@@ -113,7 +113,7 @@ test('rebalancing moves VMs from full hosts to empty ones, and leaves a balanced
   assert.deepEqual(planned(cluster(even), goal).moves, []);
 });
 
-test('a running QEMU may go to a host that lists its machine type', () => {
+test('a VM matches a host that lists its machine type, despite the -machine suffix that a running QEMU reports', () => {
   const vms = [vm('v1', 1, { machine: machineNeeds({ machine: 'pc-q35-10.0-machine' }, {}) })];
   const hosts = [host('a', 9, { vms }), host('b', 9, { machine: { machine: ['pc-q35-10.0'] } })];
   assert.deepEqual(ways(planned(cluster(hosts), EMPTY_A)), ['v1 a>b']);

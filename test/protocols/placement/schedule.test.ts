@@ -64,7 +64,7 @@ test("measurements from a VM's last migration are used to estimate its next one,
   assert.equal(planned(group, EMPTY_A).moves[0]?.estimate?.endMs, 550);
 });
 
-test('an uplink is shared by priority among the fewest migrations that fill it and get their minimum rates', () => {
+test('only enough migrations run to fill an uplink; each gets its minimum rate, and the rest is shared by priority', () => {
   const group = (linkGib: number, dirtyGib: number): Cluster => {
     const vms = ['v1', 'v2'].map((name) => vm(name, 8, { dirtyBytesPerSec: dirtyGib * GIB }));
     const links = [link('b', linkGib), link('c', linkGib)];

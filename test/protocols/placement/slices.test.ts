@@ -25,23 +25,23 @@ function stepsCalling(mock: { callCount(): number }, goal: PlanGoal, group: Clus
   return steps;
 }
 
-test('rebalancing can be interrupted after the rules of each VM', (context) => {
+test('the rebalancing planner yields after checking the placement rules of each VM', (context) => {
   const { mock } = context.mock.method(PlacementChecker.prototype, 'violations');
   assert.ok(stepsCalling(mock, REBALANCE, twoHosts(200)) >= VMS.length);
 });
 
-test('rebalancing can be interrupted after each migration that it chooses', (context) => {
+test('the rebalancing planner yields after each migration that it chooses', (context) => {
   const { mock } = context.mock.method(PlacementChecker.prototype, 'refusals');
   assert.ok(stepsCalling(mock, REBALANCE, twoHosts(200)) >= 40);
 });
 
-test('restoring a host can be interrupted after each VM', (context) => {
+test('the planner that returns VMs to a restored host yields after each VM', (context) => {
   const { mock } = context.mock.method(PlacementChecker.prototype, 'refusals');
   const group = { ...twoHosts(200), formerVmsOf: () => VMS.map(({ name }) => name) };
   assert.ok(stepsCalling(mock, { type: 'restore', subject: 'b' }, group) >= VMS.length);
 });
 
-test('repacking can be interrupted after each round', (context) => {
+test('the evacuation planner yields after each round of its local search', (context) => {
   const { mock } = context.mock.method(LocalSearch.prototype, 'run');
   const steps = stepsCalling(mock, { type: 'evacuate', subject: 'a' }, twoHosts(150));
   assert.ok(steps > 1);

@@ -53,7 +53,7 @@ const resuming = () => arrival('direct', SHUT, COMPLETED, { type: 'resume' });
 const CLOSES = ['closeTransfers', 'closeRam'];
 const RUNS = ['announce-self', 'keepDigests', ...CLOSES, 'settle'];
 
-test("a load completes only after QEMU's SHUT message, its completed event and the revocation of RAM access, and SHUT is not forwarded", () => {
+test('a load completes only after QEMU sends SHUT (not forwarded) and "completed", and the source\'s RAM access ends', () => {
   const all: ArrivalInput[] = [SHUT, COMPLETED, { type: 'revoked', outcome: OK }];
   for (const last of all) {
     const give = arrival('direct', { type: 'load' });
@@ -78,7 +78,7 @@ test('a link that is lost while QEMU starts the guest does not fail the resume',
   assert.deepEqual(resuming()(LINK_LOST, cont()), ['reportFailure', ...RUNS]);
 });
 
-test('a full disk does not fail the resume of a guest that runs, and is reported', () => {
+test('a full host disk just after the VM resumes is reported, but does not fail the resume', () => {
   const give = resuming();
   give(cont());
   const outcome = failed(new DwcpError('ERR_DWCP_STORAGE', 'ENOSPC'));
@@ -86,7 +86,7 @@ test('a full disk does not fail the resume of a guest that runs, and is reported
   assert.deepEqual(effects, ['reportFailure', 'answerResume']);
 });
 
-test('an unresponsive QEMU is asked again, and only a refusal or its exit fails the resume', () => {
+test('a cont that times out is retried, and the resume fails only if QEMU refuses it or exits', () => {
   const give = resuming();
   assert.deepEqual(give(cont('ERR_DWCP_TIMEOUT')), ['setTimer', 'checkAlive']);
   assert.deepEqual(give({ type: 'timer', tag: 'cont' }), ['cont']);
@@ -102,7 +102,7 @@ test('a QEMU that died during the commit fails the resume and a later load, and 
   assert.deepEqual(load, ['revoke', 'answerLoad failed']);
 });
 
-test('a QEMU that refuses an early resume keeps its migration stream open', () => {
+test('if QEMU refuses cont before it has loaded the VM, the resume fails but the migration stream stays open', () => {
   const give = arrival('stream', { type: 'resume' });
   assert.deepEqual(give(cont('ERR_DWCP_QMP')), ['answerResume failed', 'reportFailure']);
 });
@@ -131,7 +131,7 @@ test('a dead destination QEMU is replaced up to 16 times if its RAM is kept, and
   }
 });
 
-test('if the destination QEMU dies and loses its pages, the source restarts the copy, unless all was sent', () => {
+test('if the destination QEMU dies and loses its pages, the copy restarts, or fails if everything was already sent', () => {
   const emptied: ArrivalInput = { type: 'exited', canFeedReplacement: true, hasStreamBegun: true };
   const load: ArrivalInput[] = [{ type: 'load' }, { type: 'revoked', outcome: OK }];
   const give = arrival('stream');
@@ -148,13 +148,13 @@ test('the migration fails immediately if the device state was sent to a QEMU tha
   assert.deepEqual(give(RELAUNCHED), ['answerLoad failed']);
 });
 
-test('a discard waits for a replacement QEMU that is starting, and frees the RAM only then', () => {
+test('discarding an incoming VM waits for its replacement QEMU to finish starting before freeing the RAM', () => {
   const give = arrival('direct', DIED);
   assert.deepEqual(give({ type: 'end', how: 'discard' }), ['closeTransfers']);
   assert.deepEqual(give(RELAUNCHED), ['closeRam', 'discard']);
 });
 
-test('in post-copy the VM resumes first, and "loaded" is then forwarded to the source', () => {
+test("in post-copy the VM resumes before the load completes, and QEMU's SHUT message is then forwarded to the source", () => {
   const give = arrival('stream', { type: 'resume' }, { type: 'load' });
   assert.deepEqual(give({ type: 'revoked', outcome: OK }, cont()), []);
   assert.deepEqual(give(RESUMED), ['announce-self', 'settle']);
@@ -175,7 +175,7 @@ test('a post-copy commit that arrives while QEMU is being replaced resumes the n
 const resumingEarly = () =>
   arrival('stream', { type: 'resume' }, { type: 'load' }, { type: 'revoked', outcome: OK }, cont());
 
-test('if QEMU finishes a post-copy migration by pre-copy, the VM is resumed a second time', () => {
+test('if a migration meant for post-copy completes as pre-copy, cont is sent to the destination QEMU again', () => {
   const give = resumingEarly();
   assert.deepEqual(give(COMPLETED, SHUT), ['cont', 'sendReturn', 'answerLoad']);
   assert.deepEqual(give(cont()), ['announce-self', 'settle', ...CLOSES]);
@@ -195,7 +195,7 @@ test('a QEMU that could still start the VM is killed before the resume is report
   assert.deepEqual(killed, ['answerResume failed', 'answerLoad failed', ...CLOSES]);
 });
 
-test('"loaded" is forwarded only to a post-copy source that finished before the commit', () => {
+test('a SHUT message received before the commit is forwarded to the source on resume in post-copy, but not in pre-copy', () => {
   assert.deepEqual(arrival('stream', SHUT, COMPLETED)({ type: 'resume' }), ['cont', 'sendReturn']);
   const precopy = arrival('stream', { type: 'load' }, { type: 'revoked', outcome: OK });
   precopy(SHUT, COMPLETED);

@@ -21,7 +21,7 @@ test('the destination chooses the fastest data path that both sides support', ()
   assert.equal(choose({ isDirectOffered: false }), 'stream');
 });
 
-test('an endpoint keeps the field names of earlier releases', () => {
+test("the destination's data path offer is encoded with the field names of earlier releases", () => {
   const keptDisks = { '/a': '00' };
   for (const wire of [
     { keptDisks, memory: 'direct', isEmpty: true },
@@ -33,7 +33,7 @@ test('an endpoint keeps the field names of earlier releases', () => {
   }
 });
 
-test("a malformed endpoint offers only QEMU's unmodified migration stream", () => {
+test("a malformed data path offer from the destination falls back to QEMU's unmodified migration stream", () => {
   const wire = { memory: 1, takesPages: 'yes', reason: '\u001b[2J', keptDisks: { '/a': 1 } };
   assert.deepEqual(decodeQemuEndpoint(wire), {
     memory: { path: 'stream', takesPages: false, reason: null },

@@ -39,14 +39,14 @@ function start(options: Partial<StartupOptions>, refused = '', hasSharedRam = tr
   return names;
 }
 
-test('only a QEMU on the direct path is asked not to exit when its stream fails, and it may refuse', () => {
+test('exit-on-error is turned off only on the direct (shared RAM) path, and a QEMU that rejects the option still starts', () => {
   assert.deepEqual(start({}), [...PREPARES, 'listen and outlive', ...WAITS]);
   assert.deepEqual(start({}, '', false), [...PREPARES, 'listen', ...WAITS]);
   const older = start({}, 'listen and outlive');
   assert.deepEqual(older, [...PREPARES, 'listen and outlive', 'listen', ...WAITS]);
 });
 
-test('an earlier QEMU is dead before the next one starts', () => {
+test('a previous destination QEMU is killed before a new one is launched, and a failed kill fails the start', () => {
   const agreedPath = { kind: 'direct', reason: null } as const;
   assert.deepEqual(start({ agreedPath }).slice(0, 2), ['killAll', 'launch']);
   assert.deepEqual(start({ hasPreviousQemu: true }).slice(0, 2), ['killFormer', 'launch']);

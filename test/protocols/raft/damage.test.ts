@@ -31,7 +31,7 @@ function asked(
   return `${sent(effects, 'voteReply')[0]?.granted}`;
 }
 
-test('a replica with a damaged log votes for a candidate whose log covers the possibly lost entries, and for others only in a unanimous election', () => {
+test('a replica with a damaged log votes for a candidate that may lack its lost entries only in a unanimous election', () => {
   const shorter = { lastIndex: 4, lastTerm: 1 };
   const longer = { lastIndex: 5, lastTerm: 1 };
   const newer = { lastIndex: 2, lastTerm: 2 };
@@ -69,7 +69,7 @@ test('a replica whose vote record is damaged never votes and never starts an ele
   );
 });
 
-test('a damaged replica starts an election only if all voters grant its pre-vote, and marks it as unanimous', () => {
+test('a replica with a damaged log needs the pre-votes and votes of all voters to become leader', () => {
   const raft = alone(damaged);
   const nowUs = 1_000_000;
   raft.step({ type: 'timer', id: 'election', nowUs });

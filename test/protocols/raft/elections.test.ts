@@ -69,7 +69,7 @@ test('a leader whose disk stalls transfers leadership and steps down', () => {
   assert.ok(network.makesProgress(5 * SECOND));
 });
 
-test('a leader of two voters stays while its disk stalls, because no commit could avoid that disk', () => {
+test('with two voters, a leader whose disk stalls does not step down, because every commit needs that disk anyway', () => {
   const { network, leader } = withLeader({ voters: 2 });
   network.stalled.add(leader.id);
   network.propose(leader.id, Uint8Array.of(1));

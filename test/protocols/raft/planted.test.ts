@@ -114,7 +114,7 @@ test('the checker detects a commit index that decreases', () => {
   assert.equal(caughtBy('commit never regresses', mutate), 'commit never regresses');
 });
 
-test('a leader that treats stale heartbeat replies as current serves reads that it must not', () => {
+test('the checker detects a leader that serves linearizable reads without hearing from a quorum', () => {
   const mutate = (): Mutation => (raft) => ({
     ...raft,
     // The planted bug: confirm a read at once, without hearing from a quorum.

@@ -52,7 +52,7 @@ test('a lease read is answered immediately, without sending a message', () => {
   }
 });
 
-test('a lease expires relative to the last confirmed round, and later reads fall back to linearizable reads', () => {
+test('an isolated leader serves no read once its lease has expired, even before it steps down', () => {
   const { network, leader } = withLeader();
   network.isolate(leader.id);
   network.run(149_000);
@@ -63,7 +63,7 @@ test('a lease expires relative to the last confirmed round, and later reads fall
   assert.equal(guaranteeOf(network, read), 'readRejected', 'it lost its office first');
 });
 
-test('a lease is never used again in a term once leadership was handed over', () => {
+test('once a leadership transfer has begun, a lease read falls back to a heartbeat round', () => {
   const { network, leader } = withLeader();
   const [successor] = followersOf(network, leader);
   assert.ok(successor !== undefined);

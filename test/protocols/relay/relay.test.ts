@@ -87,7 +87,7 @@ describe('a relay', () => {
     assert.deepEqual(summarize(relay(...inputs).step({ ...LINK, peerRestarted: true })), ['close']);
   });
 
-  test('keeps a connection whose reply was lost, so that the peer does not connect twice', () => {
+  test('keeps a connection whose open reply was lost in a link failure, and lists it to the peer instead of reopening it', () => {
     const [sent] = relay(LINK, ACCEPTED, DOWN).step(LINK);
     assert.deepEqual(sent, {
       type: 'sendMessage',

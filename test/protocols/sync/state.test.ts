@@ -6,7 +6,7 @@ import { CHUNKS, StateChain } from './state-chain.ts';
 const calm = new StateChain().until();
 const lastUs = ({ arrivedUs }: StateChain) => Math.max(...Object.values(arrivedUs));
 
-test('each host uploads the state once, so three copies take little longer than one', () => {
+test('hosts pass the state along a chain, so reaching three hosts takes under 10 % longer than reaching one', () => {
   assert.deepEqual(calm.served, { o: CHUNKS, a: CHUNKS, b: CHUNKS, c: 0 });
   assert.ok(lastUs(calm) < 1.1 * (calm.arrivedUs['a'] ?? 0));
   assert.equal(calm.open.size, 0);

@@ -18,7 +18,7 @@ for (const [name, answers, host] of [
   ['fall back to a host whose hook may make the VM runnable', [UNCERTAIN, UNFIT], 'a'],
   ['use the best-ranked host if all run an older release', [OLDER, OLDER], 'a'],
 ] as const) {
-  it(`a start and a failover ${name}`, () => {
+  it(`when choosing a host, both a VM start and a failover ${name}`, () => {
     const { known } = new Scene();
     assert.equal(
       steps(new Start('new', undefined, known), BEGIN, DONE, SURVEY, ...answers).at(-1),

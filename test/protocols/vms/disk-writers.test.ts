@@ -100,7 +100,7 @@ test('a host reports a libvirt domain that writes to the disk, and distinguishes
   assert.deepEqual([answer('own'), answer('clone')], ['ok', 'ERR_DWCP_GUEST_STATE']);
 });
 
-test('only one of two VMs that write to one disk fails over from a dead host, unless that host has returned', () => {
+test('of two VMs on a dead host that write to one disk, only one may start elsewhere, and neither if the host returns', () => {
   const scene = new Scene();
   const spec = domain(block());
   for (const vm of ['v', 'w']) scene.domains.set(vm, { spec, autostart: false });

@@ -65,7 +65,7 @@ describe('the failover target', () => {
     }
   });
 
-  it('boots nothing if the owner started, or the VM was stopped, before the claim was answered', () => {
+  it("does not boot the VM if the old owner's agent restarted, or the VM was stopped, while the claim was pending", () => {
     for (const event of [
       (scene: Scene) => scene.restartAgent('b'),
       (scene: Scene) => scene.log.apply({ type: 'unregister', vm: 'v', host: 'a', epoch: 2 }),
@@ -135,7 +135,7 @@ describe('the leader', () => {
   });
 });
 
-it('a failover passes over each host whose storage is not mounted', () => {
+it('a failover skips each host whose storage is not mounted, and fails if no host is left', () => {
   const unmounted: VmInput = { type: 'failed', error: new DwcpError('ERR_DWCP_NOT_MOUNTED', '') };
   const failover = new Failover('v', new Scene().known);
   const taken = steps(

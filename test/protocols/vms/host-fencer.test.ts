@@ -140,7 +140,7 @@ test('an announced shutdown delays fencing up to its limit, unless the host will
   }
 });
 
-test('a host that fell silent as its credentials expired is not powered off', () => {
+test('a host that becomes unreachable just as its credentials expire is not fenced', () => {
   const reportOf = (validForMs: number) => {
     const view = new NodeView();
     view.credentialsExpireWithin = (ms) => validForMs <= ms;

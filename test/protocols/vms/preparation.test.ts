@@ -29,7 +29,7 @@ test('a failover target claims the VM only if its preparation hook accepts it an
   assert.deepEqual(steps(takeover, DONE), ['ERR_DWCP_NOT_OWNER']);
 });
 
-test('a failover continues after a preparation hook refuses, but not after another error with the same code', () => {
+test('a failover tries the next host after a preparation hook refuses, but not after another error with the same code', () => {
   const after = (failure: VmInput): readonly string[] => {
     const inputs = [BEGIN, surveyed({ a: [], c: [] }), ADMITTED, failure];
     return steps(new Failover('v', new Scene().known), ...inputs).slice(2);

@@ -132,7 +132,7 @@ test('a stop is first recorded in the log, and also cancels a restart in progres
   assert.deepEqual(steps(stop, DONE, DONE), ['ended', 'unregister']);
 });
 
-test("a stop of a VM that awaits a restart also cancels an operator's start, but not a later one", () => {
+test("stopping a crashed VM cancels an operator's start that is in progress, but not a start requested afterwards", () => {
   const scene = ended('crashed');
   const planBoot = () => {
     const core = procedureFor({ type: 'start', vm: 'x' }, scene.known);
@@ -148,7 +148,7 @@ test("a stop of a VM that awaits a restart also cancels an operator's start, but
   assert.equal(refusalToStartProcess('x', planBoot(), scene.known), null);
 });
 
-test('a start tries no other host if the VM was stopped while the first one prepared', () => {
+test('the start of a crashed VM tries no second host if the VM was stopped while the first host was preparing', () => {
   const afterRefusal = (ending: RunEnding): readonly string[] => {
     const scene = Object.assign(ended(ending), { dead: [] });
     const start = new Start('x', undefined, scene.known);
@@ -197,7 +197,7 @@ test('a failed restart backs off, and tries other hosts only if the VM can fail 
   assert.equal(attempts(false), 'a0 a2 a6 a14 a30 a60 a90');
 });
 
-test('only the leader restarts the VM of a dead host, and only one that fencing covers', () => {
+test('a crashed VM of a dead host is restarted elsewhere only by the leader, and only if the VM can fail over', () => {
   const first = (change: Partial<Scene>) => {
     const { known } = Object.assign(ended('crashed', 'b'), { canFailOver: true }, change);
     return new RestartLoop(known, 0).step({ type: 'poll', nowUs: 0 })[0]?.type;

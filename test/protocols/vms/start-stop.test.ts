@@ -75,7 +75,7 @@ describe('stopping a VM', () => {
     assert.deepEqual(steps(stop, BEGIN, surveyed({ b: ['v'] })), ['survey', 'stop b']);
   });
 
-  it('that is declared already off is refused while any host has a copy of it', () => {
+  it('with --already-off is refused while any host still has a process of the VM', () => {
     const { known } = Object.assign(new Scene(), { dead: [] });
     const after = (survey: VmInput) =>
       steps(new Stop('v', { alreadyOff: true }, known), BEGIN, survey)[1];
@@ -115,7 +115,7 @@ it('under PBFT a host serves only those peer requests that it can verify itself'
   );
 });
 
-it('under PBFT an owner that is not running the VM reports how to unregister it', () => {
+it("under PBFT a peer's request to unregister a VM is refused, with a hint to use vm stop --already-off", () => {
   const { known } = Object.assign(new Scene(), { engine: 'pbft' });
   const refusal = untrustedPeerRefusal({ type: 'giveUp', vm: 'v' }, known);
   assert.match(refusal?.hint ?? '', /dwcp vm stop v --already-off/);

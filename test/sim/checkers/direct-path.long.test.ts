@@ -66,7 +66,7 @@ test('the checkers catch a source that is frozen before its device state was sen
   planted(SimQemuProcess.prototype, 'execute', frozenAtOnce, finds('devices-left', /vm-q/));
 });
 
-test('a nested guest started during a migration, held or not, loses writes unless KVM reports the nested guest', () => {
+test('a nested guest started during a migration is safe if KVM reports it, and otherwise the checkers catch lost writes', () => {
   const scenario = migrationScenario({ hasSharedRam: true, hasHolds: 'drawn' });
   withNestedGuests('reported', () => {
     for (let seed = 1; seed <= 4; seed += 1)

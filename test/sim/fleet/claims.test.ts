@@ -12,7 +12,7 @@ function settled(options: ConstructorParameters<typeof SteadyFleet>[2] = {}): St
   return fleet;
 }
 
-test('an idle host sends two messages per second, and no proofs', () => {
+test('an idle host sends two membership messages per second, and none carries a signature', () => {
   const sent: MembershipMessage[] = [];
   const fleet = settled({ onSend: (message) => sent.push(message) });
   fleet.run(15);

@@ -225,7 +225,7 @@ describe('claiming a VM', () => {
     assert.equal(refusal(site.claim('c', { from: 'b' })), 'done');
   });
 
-  it("without naming a host does not mistake a dead host's lingering link for its return", () => {
+  it('without naming the owner is refused while an earlier owner is unresponsive, even if its link is still up', () => {
     for (const isBack of [false, true]) {
       const site = new Site(FIVE);
       site.start('a');

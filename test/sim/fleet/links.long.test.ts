@@ -98,7 +98,7 @@ test('migrations and plans open links on demand, and the links close afterwards'
   group.until(() => OTHERS.every(isFrugal), 'the links are closed again', 40);
 });
 
-test('a host that receives the log from a non-voter switches to another source when that non-voter dies', () => {
+test('a host that receives the log from a non-voter gets it from another host when that non-voter dies', () => {
   const feeder = feederOf('q') ?? assert.fail();
   assert.ok(OTHERS.includes(feeder));
   group.host(feeder).crash();

@@ -66,7 +66,7 @@ describe('a second bootstrap', () => {
     });
   }
 
-  it('under PBFT starts no VM, although it needs a host of the first cluster for its keys', () => {
+  it("under PBFT starts no VM, and leaves the state of the first cluster's remaining host unchanged", () => {
     const cluster = running(FOUR, 'pbft');
     const before = cluster.group.node('a').stateDigest();
     for (const host of FOUR.slice(1)) cluster.restartOn(host, {});
@@ -144,7 +144,7 @@ describe('a voter whose data directory lost its state', () => {
     assert.equal(cluster.group.agents.haltedHosts.has('c'), false);
   });
 
-  it('halts instead of resuming the replica identity that it got after joining', () => {
+  it('halts instead of reusing its Raft replica id, if it had joined after the bootstrap', () => {
     const cluster = running(FOUR, 'raft', THREE);
     assert.equal(refusal(cluster.group.change('a', { type: 'add', host: 'd' })), 'done');
     cluster.restartOn('d', {});
@@ -156,7 +156,7 @@ describe('a voter whose data directory lost its state', () => {
   });
 });
 
-it('a PBFT host that leaves gets a response, although the other hosts passed the proposal without it', () => {
+it("under PBFT a host's request to leave succeeds even if the other voters have just approved its removal", () => {
   const cluster = running([...FOUR, 'e'], 'pbft');
   const { group } = cluster;
   const change = { type: 'remove', host: 'e' } as const;

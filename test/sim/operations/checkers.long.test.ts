@@ -136,7 +136,7 @@ describe('the checkers of the operations scenario', () => {
     assert.match(found, /^same-state: /);
   });
 
-  it('catch a claim by fencing without the fencing command, and the fencing of a live host', () => {
+  it('catch a failover claim made without fencing the owner, and the fencing of a live host', () => {
     const unfenced = finding(({ site, other }) => {
       const ownership = site.agents.node(other)?.ownership ?? assert.fail();
       const epoch = ownership.get('db')?.epoch ?? 0;
@@ -156,7 +156,7 @@ describe('the checkers of the operations scenario', () => {
     assert.match(hasty, /^fenced-first: .* which it has just heard/);
   });
 
-  it('catch a claim by fencing that is applied although its host never saw it proposed', () => {
+  it('catch a failover claim without fencing that appears in the log with no observed proposal', () => {
     const found = finding(({ site, owner, other }) => {
       const by = { type: 'claimed', operator: 'fencing', from: owner.name } as const;
       const now = { vm: 'db', owner: other.name, epoch: 9, by, migration: null };

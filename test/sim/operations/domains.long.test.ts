@@ -137,7 +137,7 @@ describe('a libvirt domain in the operations scenario', () => {
     proves(story, /^frozen-first: /, [Domain.prototype, 'freeze', () => skip]);
   });
 
-  it('does not hang libvirtd when its agent dies, because of the keeper process', () => {
+  it('does not hang libvirtd when its agent dies in a migration, because a helper process keeps the connection open', () => {
     const story = migration('finish', ({ site, owner }) => site.machine(owner).stopAgent(500_000));
     const holdsNothing = (start: Keepers['start']): Keepers['start'] =>
       function (this: Keepers, client, label) {
@@ -161,7 +161,7 @@ describe('a libvirt domain in the operations scenario', () => {
     proves(story, /a keeper lives/, [DomainOrphans.prototype, 'review', () => () => {}]);
   });
 
-  it('leaves no keeper process behind when its next incoming migration replaces a corrupt record', () => {
+  it('leaves no connection-keeper process behind when its next incoming migration replaces a corrupt record', () => {
     const story: Story = function* (scene) {
       const { site, op, vm, owner, other } = scene;
       const { keepers, daemon } = site.libvirt?.on(other) ?? assert.fail();
@@ -239,7 +239,7 @@ describe('a libvirt domain in the operations scenario', () => {
     proves(story, /x-ignore-shared on/, [SimRecordFiles.prototype, 'write', assumingNothing]);
   });
 
-  it('migrates on a declared shared disk without an identity, although its record was lost', () => {
+  it("migrates on a disk that is declared shared but cannot be proven so, even after the agent's record was lost", () => {
     const story: Story = function* (scene) {
       const { site, op, vm, owner, other } = scene;
       // Otherwise the hosts would prove that they share it, and need no declaration.
@@ -279,7 +279,7 @@ describe('a libvirt domain in the operations scenario', () => {
     });
   }
 
-  it('has its migration undone although the record was deleted under the running agent', () => {
+  it('has its failed migration rolled back even if its record file was deleted while the agent was running', () => {
     const story = migration('perform', (scene) => {
       storageOf(scene.owner).records.remove(recordPath(scene));
       scene.site.libvirt?.on(scene.other).daemon.domain(scene.vm.name)?.qemu?.kill();

@@ -52,7 +52,7 @@ function program(site: Site, host: SimHost, consents: Consent[]): Preparations {
   return { isNeeded: () => true, prepare };
 }
 
-test("a VM first runs on a host only while that host's preparation program has accepted it", () => {
+test("a VM starts or arrives on a host only while an approval from that host's preparation hook is in effect", () => {
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const consents: Consent[] = [];
     const sites: Site[] = [];

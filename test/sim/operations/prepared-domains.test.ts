@@ -62,35 +62,35 @@ function outcomeOf(ending: 'stopped' | 'killed', story: Story): string | null {
   });
 }
 
-it('a stop through another host fails, and names the host that prepares for the domain', () => {
+it('while virsh start awaits the preparation hook, a stop sent to another host fails and names the starting host', () => {
   const story: Story = function* (op, home, other) {
     assert.match(errorTextOf(yield* op.run(other, STOP)), RegExp(`starting on "${home.name}"`));
   };
   assert.equal(outcomeOf('stopped', story), RUNS);
 });
 
-it('a stop of a domain that had ended unasked succeeds, and cancels virsh start', () => {
+it('while virsh start of a crashed domain awaits the preparation hook, a stop succeeds and cancels the start', () => {
   const story: Story = function* (op, _, other) {
     assert.equal(errorTextOf(yield* op.run(other, STOP)), '');
   };
   assert.equal(outcomeOf('killed', story), OFF);
 });
 
-it('a drain of the host cancels virsh start', () => {
+it('draining the host cancels a virsh start that awaits the preparation hook', () => {
   const story: Story = function* (op, { name: host }, other) {
     assert.ok((yield* op.run(other, { type: 'setDrained', host, isDrained: true })).ok);
   };
   assert.equal(outcomeOf('stopped', story), OFF);
 });
 
-it('a shutdown of the host cancels virsh start', () => {
+it('shutting down the host cancels a virsh start that awaits the preparation hook', () => {
   const story: Story = function* (op, home) {
     assert.ok((yield* op.run(home, { type: 'prepareShutdown', isPowerOff: false })).ok);
   };
   assert.equal(outcomeOf('stopped', story), OFF);
 });
 
-it('storage that is unmounted meanwhile cancels virsh start', () => {
+it('unmounting the storage cancels a virsh start that awaits the preparation hook', () => {
   const story: Story = function* (op, home) {
     yield* op.sleep(1);
     unmount(op, home);
@@ -98,7 +98,7 @@ it('storage that is unmounted meanwhile cancels virsh start', () => {
   assert.equal(outcomeOf('stopped', story), OFF);
 });
 
-it('a failover boots the domain only if its storage is still mounted', () => {
+it('a failover boots a domain only if its storage is still mounted after the preparation hook finishes', () => {
   const failOver = (isMounted: boolean): string | null =>
     playStory({ features: ['domains', 'reboots', 'fencing'] }, function* (op) {
       const { site } = op;

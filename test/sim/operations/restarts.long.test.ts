@@ -29,7 +29,9 @@ for (const [truth, lie, finding] of [
   ['crashed', 'shutDown', /stays off after a crash/],
   ['stopped', 'crashed', /boots on .* after its stop/],
 ] as const) {
-  it(`the checkers catch a report of "${lie}" instead of "${truth}"`, ({ mock }) => {
+  it(`the checkers catch an agent that reports the end of a VM's run as "${lie}" instead of "${truth}"`, ({
+    mock,
+  }) => {
     const { add } = EndReports.prototype;
     mock.method(
       EndReports.prototype,

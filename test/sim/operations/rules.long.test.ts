@@ -68,7 +68,9 @@ for (const state of ['left', 'arriving']) {
   });
 }
 
-it('the checkers catch an image marker that remains after an aborted migration', ({ mock }) => {
+it('the checkers catch a disk image that stays marked as stale after its migration is aborted', ({
+  mock,
+}) => {
   const onRun = ({ site }: OperationsRun): void => {
     const op = new Operator(site, 'test');
     function* script(): Script {

@@ -67,7 +67,7 @@ it('the checkers catch a VM start that does not wait for its mounts', ({ mock })
   assert.match(firstViolation(), /storage is not mounted/);
 });
 
-it("the checkers catch a host shutdown without an agent that does not press the VMs' power buttons", ({
+it("the checkers catch a host that shuts down while its agent is down, without pressing the VMs' power buttons", ({
   mock,
 }) => {
   mock.method(PowerButtons.prototype, 'step', () => [{ type: 'finish' }]);

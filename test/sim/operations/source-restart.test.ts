@@ -96,7 +96,7 @@ function limitsInPrecopy(statuses: readonly MigrationStatus[]): readonly number[
   return [...new Set(inPrecopy.map(({ maxBandwidth }) => maxBandwidth))];
 }
 
-it('a restarted source keeps the bandwidth limit, and does not hold the migration', () => {
+it('a restarted source keeps the bandwidth limit, and does not make the migration wait for a manual cutover', () => {
   const statuses = statusesAfterRestart({ maxBandwidth: LIMIT_BYTES_PER_SEC, maxDowntimeMs: 1000 });
   assert.deepEqual(limitsInPrecopy(statuses), [LIMIT_BYTES_PER_SEC]);
   assert.ok(statuses.every(({ hold }) => hold === null));
@@ -108,7 +108,7 @@ it('a restarted source keeps a bandwidth limit that was changed or lifted just b
     assert.deepEqual(limitsInPrecopy(statusesAfterRestart(options, [limitTo(limit)])), [limit]);
 });
 
-it('a migration whose record has no options keeps a changed bandwidth limit too', () => {
+it("a restarted source keeps a changed bandwidth limit even if the migration's record had no stored options", () => {
   const steps = [dropStoredOptions, limitTo(2 * LIMIT_BYTES_PER_SEC)];
   const statuses = statusesAfterRestart({ maxDowntimeMs: 1000 }, steps);
   assert.deepEqual(limitsInPrecopy(statuses), [2 * LIMIT_BYTES_PER_SEC]);

@@ -55,7 +55,7 @@ test('the soak checker accepts a guest that migrates, migrates back and reboots 
   assert.deepEqual(failures, []);
 });
 
-test('a single old tick, as spliced from two partial log lines, is not reported as a second running copy', () => {
+test('one old counter value, as from two spliced log lines, is not reported as a second running copy of the VM', () => {
   assert.deepEqual(failuresOf(['b', ...ticks(1, 50)], ['a', ...ticks(7, 7), ...ticks(52, 60)]), []);
 });
 
@@ -132,7 +132,7 @@ test('a log that cannot be opened fails the soak, unless it does not exist', asy
   assert.match(verdict.lines().join('\n'), /cannot read the serial log of web on a: .*ELOOP/);
 });
 
-test('a second QEMU on any host, or none at all, is a problem', () => {
+test('the soak checker reports a VM that has two QEMU processes, or none', () => {
   assert.deepEqual(qemuProblems('web', ['a']), []);
   assert.deepEqual(qemuProblems('web', ['a', 'b']), ['web has QEMUs on [a,b]']);
   assert.deepEqual(qemuProblems('web', ['a', 'a']), ['web has QEMUs on [a,a]']);
@@ -185,7 +185,7 @@ test('with too few samples, resource growth is reported as not judged instead of
   );
 });
 
-test('a file that is left in the data directory or a run directory is counted', (t) => {
+test('the resource usage sample counts files left in the data directory and in run directories', (t) => {
   const root = directoryFor(t);
   const files = (): number[] =>
     readUsage(process.pid, (path) => join(root, path))

@@ -46,28 +46,28 @@ test('a VM may not reboot while its host stays up', () => {
   }
 });
 
-test('a VM that last ran on another host may reboot only if it was committed to the one that went down', () => {
+test('a power cut excuses the reboot of a VM last seen elsewhere only if its migration to the failed host committed', () => {
   assert.deepEqual(failuresOf('power cut', rebooted(['a'])), FAILED);
   assert.deepEqual(failuresOf('power cut', rebooted(['a'], true)), []);
 });
 
-test('a destination that goes down before the switchover was not committed to, wherever the VM restarts', () => {
+test('a migration counts as uncommitted if its destination goes down before the switchover, wherever the VM restarts', () => {
   for (const after of [view('a', 1), view('a', 5), view('b', 2)])
     assert.equal(wasCommittedTo('b', view('a', 1), after), false);
 });
 
-test('a destination that goes down during the switchover was committed to unless the migration aborted', () => {
+test('a migration counts as committed if its destination goes down during the switchover, unless it was aborted', () => {
   assert.equal(wasCommittedTo('b', view('a', 1, true), view('a', 1)), false);
   assert.equal(wasCommittedTo('b', view('a', 1, true), view('b', 2)), true);
   assert.equal(wasCommittedTo('b', view('a', 1, true), view('a', 3)), true);
 });
 
-test('a destination that owns the VM when it goes down was committed to', () => {
+test('a migration counts as committed if its destination already owns the VM when it goes down', () => {
   assert.equal(wasCommittedTo('b', view('b', 2), view('b', 2)), true);
   assert.equal(wasCommittedTo('b', view('b', 2, true), view('c', 3)), true);
 });
 
-test('each boot is recorded with the host on which the guest last counted', () => {
+test('each guest boot is recorded with the host on which the guest last ran before that boot', () => {
   const history = new GuestHistory('web', new Verdict());
   for (const line of ['boot 00000000', 'tick 00000001', 'tick 00000002'])
     history.receive('a', line);

@@ -27,7 +27,7 @@ describe('on healthy storage', () => {
     assert.equal(second?.duplicatePages, first.duplicatePages);
   });
 
-  test('a link that sends pages raw reads no disk', async () => {
+  test('a link that sends pages unencoded neither indexes the disk nor sends references to its blocks', async () => {
     const trial = { sourceFile: disk('unread'), policy: { kind: 'raw' } } as const;
     const [sent] = await sendMemory({ ...trial, isEnough: afterASecond });
     assert.deepEqual([sent.indexedBytes, sent.referencedBytes], [0, 0]);

@@ -147,7 +147,7 @@ test('a simulated disk holds 1 GiB, and deleting a file frees its space', () =>
   }));
 
 for (const kind of ['crash', 'pause', 'disk-stall', 'disk-full', 'disk-fsync-error'] as const) {
-  test(`the test's own file access is immediate and durable during a ${kind} fault`, async () => {
+  test(`a test's own writes to simulated files complete at once and survive a crash, even during a ${kind} fault`, async () => {
     let files: Files;
     const found: unknown[] = [];
     const use = async (): Promise<void> => {

@@ -25,7 +25,7 @@ const PREPARED: PreparedDestinationFacts = {
   awaitsSwitchover: true,
 };
 
-test('each obstacle to the direct (shared RAM) path is reported, and the flag is evaluated last', () => {
+test('each obstacle to the direct (shared RAM) path is reported, and the direct-memory feature flag is checked last', () => {
   const isFlagOn = (): boolean => assert.fail('the flag was evaluated');
   const reason = (facts: Partial<DataPathFacts>): string =>
     chooseDataPath({ ...PLAIN, ...facts }).memory.reason ?? 'direct';
@@ -97,7 +97,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and other links
   }
 });
 
-test('QEMU lets the agent control the switchover from version 8.1 on, until machine version 11.1', () => {
+test('the agent can delay the switchover on QEMU 8.1 and later, but machine types from 11.1 need switchover-ack-legacy', () => {
   const modern = ['events', 'switchover-ack'];
   assert.equal(waitsForSwitchoverAck(['events'], 'pc-q35-7.2', []), false, 'before 8.1');
   assert.equal(waitsForSwitchoverAck(modern, 'pc-q35-10.0', []), true);

@@ -42,7 +42,7 @@ test('the last scan waits for QEMU to pause, and the device state is sent after 
   assert.deepEqual(bench.results, ['stopAndCopy ok', 'fence ok']);
 });
 
-test('with copied disks QEMU is left waiting, and the drives are checked before the freeze', () => {
+test('when disks are copied, QEMU stays in pre-switchover after the last round, and a changed drive fails the freeze', () => {
   const bench = inLastRound(true).answer('checkRamLeftOut').answer('lastRound');
   assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ok']]);
   bench.send({ type: 'fence' }).status('finish-migrate').answer('checkUnchanged', CHANGED);
@@ -89,7 +89,7 @@ function isLifted({ effects }: DirectSourceBench): boolean {
   return effects.some(({ type }) => type === 'liftThrottle');
 }
 
-test('a throttle is renewed until QEMU has paused the VM', () => {
+test('vCPU throttling is renewed periodically, and lifted once QEMU has paused the VM', () => {
   const bench = throttled().answer('throttle').tick().answer('throttle', TIMEOUT).tick();
   assert.deepEqual(bench.effects.at(-1), {
     type: 'throttle',

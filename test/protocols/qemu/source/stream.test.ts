@@ -41,7 +41,7 @@ function inPostcopy(): Stream {
   return bench.status('paused').answer('checkUnchanged').send({ type: 'postcopy' });
 }
 
-test('the switchover records the pause cause, pauses, confirms, compares and freezes, in this order', () => {
+test('the switchover records the pause cause, pauses the VM, checks that it is paused and unmodified, then freezes it', () => {
   const bench = paused().send({ type: 'fence' }).status('finish-migrate');
   assert.deepEqual(bench.pending, ['checkUnchanged']);
   bench.answer('checkUnchanged').answer('freeze');
@@ -66,7 +66,7 @@ test('a VM that its operator paused a moment ago arrives paused', () => {
   assert.equal(Reflect.get(Object(outcome.value), 'staysPaused'), true);
 });
 
-test('if a QEMU that waits for a pause begins the switchover, the pause is treated as external and is kept', () => {
+test('if a QEMU that switches over only on a pause does so before the agent pauses it, the VM arrives paused', () => {
   const options = {
     socketPath: '/out',
     route: 'pages' as const,
@@ -96,7 +96,7 @@ test('a VM that runs, or has run again, is not frozen for switchover', () => {
   assert.deepEqual([resumed.answer('checkUnchanged').pending, resumed.results], [[], expected]);
 });
 
-test('post-copy is refused when QEMU paused the VM itself, because it would also resume it', () => {
+test('post-copy is refused if QEMU paused the VM on its own, because QEMU could also resume the VM on its own', () => {
   const before = opened().send({ type: 'stopForPostcopy' }).status('finish-migrate');
   const between = opened().send({ type: 'stopForPostcopy' }).status('running');
   between.answer('recordPauseCause stopped').answer('stop').status('finish-migrate');
@@ -121,7 +121,7 @@ test("polling an unresponsive QEMU does not fill the monitor's command queue", (
   assert.deepEqual(bench.pending, ['query-migrate']);
 });
 
-test("QEMU's own pause ends the round, also when the first query about it timed out", () => {
+test('a round ends when QEMU pauses the VM on its own, even if the first query-status times out', () => {
   const bench = opened().send({ type: 'round', nowUs: 0 }).answer('migrate').event('STOP');
   bench.answer('query-status', TIMEOUT).tick().answer('query-migrate').status('finish-migrate');
   assert.deepEqual(measure(bench.send({ type: 'carried' })).results, ['round ok']);
@@ -146,7 +146,7 @@ function startsOver(bench: Stream): string | null {
     : null;
 }
 
-test('a round over a dedicated connection restarts when the link comes to need the transfer engine', () => {
+test('a copy over a dedicated connection restarts if the link turns slow, gets a bandwidth limit or starts compressing', () => {
   const check = (link: object, ackedBytes = 0, networkUs = 0): StreamInput => ({
     type: 'linkChecked',
     link: { sendsUnencodedPages: true, hasBandwidthLimit: false, ...link },
@@ -176,7 +176,7 @@ test("a broken dedicated connection restarts the copy, but an operator's cancel 
   assert.equal(after('cancelled'), null);
 });
 
-test('a pause followed by two more passes is attributed to the operator, even if QEMU finishes before it is read', () => {
+test("a STOP event followed by two MIGRATION_PASS events is recorded as an operator's pause", () => {
   const isOperators = (...names: string[]): boolean => {
     const bench = opened();
     for (const name of names) bench.send({ type: 'event', event: { name, data: {} } });
