@@ -5,11 +5,22 @@ stage_limit_seconds=${stage_limit_seconds:-3600}
 stage_results=()
 stage_failures=0
 
+# `timeout` puts each stage in its own process group, which neither Ctrl-C nor a signal to this script reaches.
+stop_stages() {
+  local pid
+  for pid in $(jobs -p); do kill "$pid" 2>/dev/null || true; done
+  wait
+}
+trap 'stop_stages; exit 129' HUP
+trap 'stop_stages; exit 130' INT
+trap 'stop_stages; exit 143' TERM
+
 # stage NAME COMMAND...
 stage() {
   local began=$SECONDS status=0
   echo "ci: $1: ${*:2}"
-  timeout --kill-after=10 "$stage_limit_seconds" "${@:2}" || status=$?
+  timeout --kill-after=10 "$stage_limit_seconds" "${@:2}" &
+  wait $! || status=$? # A signal interrupts `wait`, but not a command in the foreground.
   record "$1" $status $((SECONDS - began))
 }
 
@@ -18,14 +29,12 @@ background_stage() {
   echo "ci: $1, in the background: ${*:2}"
   timeout --kill-after=10 "$stage_limit_seconds" nice -n 19 "${@:2}" &
   background_name=$1 background_pid=$!
-  trap 'kill $background_pid' EXIT
 }
 
 # The time that it reports is only this wait.
 await_background() {
   local began=$SECONDS status=0
   wait "$background_pid" || status=$?
-  trap - EXIT
   record "$background_name" $status $((SECONDS - began))
 }
 

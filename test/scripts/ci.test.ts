@@ -104,6 +104,14 @@ test('CI fails on a missing command, a stage that hangs, an empty list of stages
   assert.equal(gate('nothing', 'ful').status, 2);
 });
 
+test('a signal to CI stops the running stage, and starts no other', () => {
+  const { status, said: output } = stages(
+    'stage one sh -c "kill $$; sleep 20; echo survived"; stage two true',
+  );
+  assert.equal(status, 143);
+  assert.doesNotMatch(output, /^survived|ci: two/m);
+});
+
 test('the full CI run includes every command of the CI gate, or a more thorough form of it', () => {
   const commandsOf = (output: string): readonly string[] =>
     output.match(/(?<=^ran ).*(?= with )/gm) ?? [];
