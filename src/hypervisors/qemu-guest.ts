@@ -94,7 +94,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
           ...runningQemu,
           qemu: host.qemu ?? DEFAULT_QEMU,
         });
-        removeStaleRunDirectories(dataDir, options.qmpPath, runDirectory);
+        await removeStaleRunDirectories(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
       const { qemu = DEFAULT_QEMU, network, isForeign = false, mayCreateTpm = false } = options;
@@ -128,7 +128,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       return guest;
     } catch (error) {
       await killRunProcesses(runDirectory);
-      removeRunDirectory(runDirectory);
+      await removeRunDirectory(runDirectory);
       throw error;
     }
   };
@@ -170,10 +170,14 @@ async function launchManagedQemu(
 }
 
 /** Removes the run directories of dead VMs that used the same QMP socket. */
-function removeStaleRunDirectories(dataDir: string, qmpPath: string, keptDirectory: string): void {
+async function removeStaleRunDirectories(
+  dataDir: string,
+  qmpPath: string,
+  keptDirectory: string,
+): Promise<void> {
   for (const { run, record } of QemuRecords.in(dataDir).listReadableRecords()) {
     if (run.directory !== keptDirectory && record.qmpPath === qmpPath)
-      removeRunDirectory(run.directory);
+      await removeRunDirectory(run.directory);
   }
 }
 

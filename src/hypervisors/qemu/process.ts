@@ -2,7 +2,6 @@
  * The real implementation of `QemuProcess`, using a QMP socket, signals and the VM's run directory.
  */
 
-import { rm } from 'node:fs/promises';
 import type { ProcessStorage } from '../../ports/handover.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../ports/transport.ts';
@@ -20,6 +19,7 @@ import { ThreadThrottle } from '../thread-throttle.ts';
 import { processStorage } from '../vmm/handover/process-storage.ts';
 import { openQmp, stderrSuffix, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';
+import { removeRunDirectory } from '../vmm/run-directory.ts';
 import { SocketPassingQmp } from './passed-sockets.ts';
 import { RunRecords } from './run-directory.ts';
 
@@ -160,8 +160,7 @@ export class RealQemuProcess implements QemuProcess {
     completeFromPromise(async () => {
       await toPromise<void>((killed) => processControl.kill(this.reference, killed));
       this.#disconnect();
-      // This can wait for a busy disk, and a late record can appear meanwhile.
-      await rm(this.runDirectory, { recursive: true, force: true, maxRetries: 3 });
+      await removeRunDirectory(this.runDirectory);
     }, done);
   }
 

@@ -1,7 +1,8 @@
 /** Each QEMU that dwcp starts has a run directory under the data directory, for its sockets and its log. */
 
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
 import { longPath, shortPath } from '../short-path.ts';
@@ -24,8 +25,9 @@ export function makeRunDirectory(dataDir: string): string {
   return path;
 }
 
-export function removeRunDirectory(path: string): void {
-  rmSync(path, { recursive: true, force: true });
+/** This can wait for a busy disk. It retries because a late record can appear meanwhile. */
+export function removeRunDirectory(path: string): Promise<void> {
+  return rm(path, { recursive: true, force: true, maxRetries: 3 });
 }
 
 /** The data directory that contains `runDirectory`. */

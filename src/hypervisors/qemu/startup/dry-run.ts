@@ -73,7 +73,7 @@ export async function checkDestination(
   } finally {
     openedSlot?.close();
     await killRunProcesses(runDirectory);
-    removeRunDirectory(runDirectory);
+    await removeRunDirectory(runDirectory);
   }
 }
 

@@ -3,6 +3,7 @@
  * QEMUs that an earlier agent process left.
  */
 
+import { rmdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
@@ -81,7 +82,7 @@ export class RealLauncher implements QemuLauncher {
         onProgress,
       });
     } catch (error) {
-      removeRunDirectory(runDirectory);
+      attempt(() => rmdirSync(runDirectory)); // Nothing was written to it yet.
       throw error;
     }
   }
@@ -97,7 +98,7 @@ export class RealLauncher implements QemuLauncher {
       destroy: (done) =>
         completeFromPromise(async () => {
           const killed = await killRunProcesses(run.directory);
-          removeRunDirectory(run.directory);
+          await removeRunDirectory(run.directory);
           return killed > 0 ? join(run.directory, 'qmp') : null;
         }, done),
     }));

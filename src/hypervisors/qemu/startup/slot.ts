@@ -207,7 +207,7 @@ export class RealSlot implements DestinationSlot {
     this.close();
     completeFromPromise(async () => {
       await killRunProcesses(runDirectory);
-      removeRunDirectory(runDirectory);
+      await removeRunDirectory(runDirectory);
     }, done);
   }
 

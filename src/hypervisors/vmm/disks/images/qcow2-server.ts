@@ -165,5 +165,5 @@ async function killHelperAndCleanUp(
   runDirectory: string,
 ): Promise<void> {
   if (process !== null) await toPromise<void>((done) => kill(process, done));
-  removeRunDirectory(runDirectory);
+  await removeRunDirectory(runDirectory);
 }
